@@ -2,8 +2,8 @@
 
 use std::net::SocketAddr;
 
-use libprocess::{http::Request, internal::within, time::secs};
-use mesos_protocol::internal::{
+use libprocess::{http::Request, time::secs};
+use mesos_protocol::messages::{
     schedulers::Location,
     task_nodes::{Stage, split_name},
 };
@@ -84,7 +84,7 @@ async fn locate_plain(cluster: &Remote, name: String) -> Result<(SocketAddr, Str
 
 /// The master would log a member's request for one of its actors as denied. A master in trouble must not delay its inspection.
 async fn is_member(cluster: &Remote) -> bool {
-    let identity = within(&cluster.node, secs(1), Identity::of(cluster)).await.and_then(Result::ok);
+    let identity = cluster.node.within(secs(1), Identity::of(cluster)).await.and_then(Result::ok);
     identity.and_then(|identity| identity.user?.as_member()).is_some()
 }
 

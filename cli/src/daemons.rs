@@ -7,9 +7,7 @@ use libprocess::{
     os::{blocking, folder_lock::FolderLock, signals},
 };
 use mesos_containerizer::ProcessLauncher;
-use mesos_master::internal::ConfigInternal as _;
 use mesos_protocol::resources::{DiskSourceKind, Resources};
-use mesos_slave::internal::ConfigInternal as _;
 
 use crate::{
     args::{AgentArgs, MasterArgs, ShownFlags},
@@ -151,10 +149,7 @@ async fn until_over(node: &Node, supervisor: &Supervisor, wind_down: Option<Wind
             });
         })?;
     }
-    running
-        .while_wanted(async { Err(mesos_driver::internal::exit_reason(node, &supervisor.pid()).await) })
-        .await
-        .unwrap_or(Ok(()))
+    running.while_wanted(async { Err(mesos_driver::exit_reason(node, &supervisor.pid()).await) }).await.unwrap_or(Ok(()))
 }
 
 /// Marks a daemon that has started as ready, and prints its address.

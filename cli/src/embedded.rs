@@ -9,7 +9,6 @@ use libprocess::{Node, Role, keys::ClusterKey, time::secs};
 use mesos_containerizer::{ContainerFlags, ProcessLauncher};
 use mesos_daemon::LoopbackFlags;
 use mesos_master::RegistryKind;
-use mesos_master::internal::ConfigInternal;
 use mesos_protocol::attributes::{Attribute, Attributes};
 use tempfile::TempDir;
 

@@ -15,11 +15,8 @@ use futures_util::future::LocalBoxFuture;
 use libprocess::{Exit, Node, Pid};
 use mesos_client::{advice::Advice, commands::Commands};
 use mesos_framework::{
-    Descriptor, Framework, Settings,
-    internal::{
-        LocalNeeds,
-        daemon::{self, LibraryFlags},
-    },
+    Descriptor, Framework, LocalNeeds, Settings,
+    daemon::{self, LibraryFlags},
 };
 
 pub(crate) use self::{
@@ -29,18 +26,18 @@ pub(crate) use self::{
 
 /// A new framework needs one line here.
 pub(crate) static BUILT_IN: &[BuiltIn] = &[
-    legacy::MARATHON.with(mesos_marathon::internal::commands::COMMANDS),
-    legacy::CHRONOS.with(mesos_chronos::internal::commands::COMMANDS),
-    BuiltIn::started_by::<mesos_batch::Batch, BatchFlags>().with(mesos_batch::internal::commands::COMMANDS),
-    BuiltIn::of::<mesos_services::Services>().with(mesos_services::internal::commands::COMMANDS),
+    legacy::MARATHON.with(mesos_marathon::commands::COMMANDS),
+    legacy::CHRONOS.with(mesos_chronos::commands::COMMANDS),
+    BuiltIn::started_by::<mesos_batch::Batch, BatchFlags>().with(mesos_batch::commands::COMMANDS),
+    BuiltIn::of::<mesos_services::Services>().with(mesos_services::commands::COMMANDS),
     BuiltIn::of::<mesos_singularity::Singularity>(),
     BuiltIn::of::<mesos_aurora::Aurora>(),
-    BuiltIn::of::<mesos_kubernetes::Kubernetes>().with(mesos_kubernetes::internal::commands::COMMANDS),
-    BuiltIn::of::<mesos_myriad::Myriad>().with(mesos_myriad::internal::commands::COMMANDS),
+    BuiltIn::of::<mesos_kubernetes::Kubernetes>().with(mesos_kubernetes::commands::COMMANDS),
+    BuiltIn::of::<mesos_myriad::Myriad>().with(mesos_myriad::commands::COMMANDS),
 ];
 
 /// Those that have commands, but no scheduler.
-static WITHOUT_SCHEDULER: &[(&str, Commands)] = &[("events", mesos_events::internal::commands::COMMANDS)];
+static WITHOUT_SCHEDULER: &[(&str, Commands)] = &[("events", mesos_events::commands::COMMANDS)];
 
 pub(crate) const ADVICE: Advice = Advice { own_command, runs_locally };
 
@@ -90,7 +87,7 @@ struct BatchFlags {
 
 impl Flags for BatchFlags {
     async fn start_on(self, node: Node, masters: String) -> Result<Pid, Exit> {
-        mesos_batch::internal::start(node, masters, self.settings, self.config).await
+        mesos_batch::start(node, masters, self.settings, self.config).await
     }
 }
 

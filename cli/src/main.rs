@@ -55,7 +55,7 @@ fn main() -> ExitCode {
     // The starter forks, so it must run before any descriptor is opened or thread started.
     if first.as_ref().is_some_and(|word| word == "starter") {
         mesos_memory::use_system_allocator();
-        mesos_executors::internal::preload();
+        mesos_executors::preload();
         return mesos_containerizer::start_containers(mesos_executors::main);
     }
     mesos_daemon::set_idle_hook(mesos_memory::give_back);
@@ -64,7 +64,7 @@ fn main() -> ExitCode {
     }
     match first.as_ref().and_then(|word| word.to_str()) {
         Some("fetcher") => return mesos_fetcher::main(),
-        Some("installer") => return mesos_fetcher::internal::programs::main(),
+        Some("installer") => return mesos_fetcher::programs::main(),
         Some("puller") => return mesos_images::main(),
         _ => {}
     }

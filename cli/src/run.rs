@@ -37,13 +37,13 @@ use mesos_client::{
     stdin::Stdin,
     values::{parse_cpus, parse_size, parse_variable},
 };
-use mesos_containerizer::internal::ContainerFlagsInternal;
 use mesos_driver::Flags;
-use mesos_executors::internal::kill_mode;
+use mesos_executors::kill_mode;
 use mesos_framework::container::with_image;
 use mesos_protocol::{
     framework::{FrameworkCapability, FrameworkInfo},
-    internal::{images::is_tag, labels::TaskLabel},
+    images::is_tag,
+    labels::TaskLabel,
     resources::Resources,
     roles::Role,
     task::{CommandInfo, TaskDraft},
@@ -345,7 +345,7 @@ async fn on(remote: &Remote, mut args: RunArgs, asked: Asked) -> Result<Outcome,
         stderr: stderr.map_err(Failure::new)?,
         outcome: outcomes,
     };
-    if libprocess::internal::is_virtual(node.address()) {
+    if libprocess::is_virtual(node.address()) {
         order.info.failover_timeout = order.info.failover_timeout.max(REMOTE_FAILOVER);
     }
     let flags = Flags { user: args.user, ..Flags::of_master(remote.master_list()) };

@@ -21,7 +21,7 @@ fn with_own_spellings(command: Command) -> Command {
         name @ ("dns" | "lb") => variable(name),
         _ => "MESOS".to_owned(),
     };
-    with_variables(command.mut_args(mesos_driver::internal::with_both_spellings), &prefix)
+    with_variables(command.mut_args(mesos_driver::with_both_spellings), &prefix)
 }
 
 #[cfg(test)]

@@ -16,8 +16,8 @@ use std::{
     sync::Arc,
 };
 
-use libprocess::{Node, internal::collections::Collect, os::blocking};
-use mesos_fetcher::internal::objects::{Keys, S3, SettingNames, Store, Target, parse_location};
+use libprocess::{Node, collections::Collect, os::blocking};
+use mesos_fetcher::objects::{Keys, S3, SettingNames, Store, Target, parse_location};
 use serde::{Deserialize, Serialize};
 
 use self::parts::Part;

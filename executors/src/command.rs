@@ -9,7 +9,8 @@
 
 pub(crate) mod checks;
 mod hooks;
-pub(crate) mod requests;
+#[doc(hidden)]
+pub mod requests;
 mod task;
 #[cfg(test)]
 mod tests;

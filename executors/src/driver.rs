@@ -99,7 +99,7 @@ impl Driver {
     }
 
     /// Like [`update`](Self::update), and waits until the agent has the update.
-    pub(crate) async fn update_and_wait(&self, status: TaskStatus) -> Result<(), Exit> {
+    pub async fn update_and_wait(&self, status: TaskStatus) -> Result<(), Exit> {
         let (reply, acknowledged) = Reply::pair();
         self.actor.send(Message::AwaitedUpdate(Box::new(status), reply)).await?;
         Ok(acknowledged.await?)
@@ -147,7 +147,7 @@ pub fn main<E: Actor<Args = Driver, Message: From<Event>>>() -> ExitCode {
 }
 
 /// Like [`main`], for an executor with further arguments.
-pub(crate) fn main_with<E: Actor<Message: From<Event>>>(args: impl FnOnce(Driver) -> E::Args) -> ExitCode {
+pub fn main_with<E: Actor<Message: From<Event>>>(args: impl FnOnce(Driver) -> E::Args) -> ExitCode {
     mesos_node::advice::install();
     libprocess::logging::init();
     let outcome = blocking::wait(async {
@@ -176,7 +176,8 @@ async fn start_node() -> Result<Node, Exit> {
 }
 
 /// Like [`main`], on the caller's node. It is not a stable interface.
-pub(crate) async fn run_over_http<E: Actor<Message: From<Event>>>(
+#[doc(hidden)]
+pub async fn run_over_http<E: Actor<Message: From<Event>>>(
     node: &Node,
     args: impl FnOnce(Driver) -> E::Args,
 ) -> Result<(), Exit> {

@@ -7,10 +7,8 @@ use std::{
     time::Duration,
 };
 
-use libprocess::wire::internal::WireTypeInternal;
 use libprocess::{
     Address, Exit, Node, Role, WireType,
-    internal::BuilderInternal,
     keys::ExecutorCredential,
     os::process::{Signal, become_subreaper, forbid_dumping, kill_descendants, me},
 };

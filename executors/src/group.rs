@@ -13,8 +13,10 @@ use std::{collections::BTreeMap, sync::Arc};
 use libprocess::prelude::*;
 use mesos_protocol::{
     ids::{ContainerId, TaskId, UpdateUuid},
-    internal::task_nodes::CREDENTIAL_VARIABLE,
-    messages::agent_executor::{ToAgent, ToExecutor},
+    messages::{
+        agent_executor::{ToAgent, ToExecutor},
+        task_nodes::CREDENTIAL_VARIABLE,
+    },
     status::{Source, TaskState, TaskStatus},
     task::TaskInfo,
 };

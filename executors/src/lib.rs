@@ -15,28 +15,34 @@
 //! agent appears in no environment, file or descriptor of a child; an executor whose agent is gone ends its task, at once
 //! or, with `MESOS_CHECKPOINT=1`, after `MESOS_RECOVERY_TIMEOUT`.
 
-#[allow(missing_docs, reason = "internal")]
-mod backups;
-mod batch;
+#[allow(missing_docs, reason = "only this workspace uses it")]
+#[doc(hidden)]
+pub mod backups;
+#[doc(hidden)]
+pub mod batch;
 pub mod command;
 pub mod driver;
 mod entry;
 mod exit;
 pub mod group;
 #[doc(hidden)]
-pub mod internal;
-mod kill_mode;
+pub mod kill_mode;
 pub mod kill_policy;
-mod lifecycle;
+#[doc(hidden)]
+pub mod lifecycle;
 mod main_thread;
-#[allow(missing_docs, reason = "internal")]
-mod moves;
+#[allow(missing_docs, reason = "only this workspace uses it")]
+#[doc(hidden)]
+pub mod moves;
 pub mod runner;
 mod session;
 mod supervisor;
-mod thermos;
+#[doc(hidden)]
+pub mod thermos;
 
 pub use entry::main;
+#[doc(hidden)]
+pub use entry::preload;
 
 /// The names that an executor written as an actor needs.
 pub mod prelude {

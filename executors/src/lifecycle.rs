@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, time::Duration};
 use mesos_protocol::{
     checks::{HealthCheck, HealthProbe},
     ids::TaskId,
-    internal::labels::{StatusLabel, TaskLabel},
+    labels::{StatusLabel, TaskLabel},
     status::TaskStatus,
     task::TaskInfo,
 };

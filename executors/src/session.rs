@@ -8,8 +8,10 @@ use std::{
 use libprocess::{CapacityNotice, Outbox, prelude::*};
 use mesos_protocol::{
     ids::{ContainerId, ExecutorId, FrameworkId, TaskId, UpdateUuid},
-    internal::task_nodes::{CREDENTIAL_VARIABLE, NAME_VARIABLE, node_name},
-    messages::agent_executor::ToAgent,
+    messages::{
+        agent_executor::ToAgent,
+        task_nodes::{CREDENTIAL_VARIABLE, NAME_VARIABLE, node_name},
+    },
     status::{Reason, Source, TaskStatus},
     units::parse_duration,
 };

@@ -24,7 +24,7 @@ use mesos_protocol::{
     container::{ContainerInfo, ContainerKind},
     executor::ExecutorInfo,
     ids::ExecutorId,
-    internal::labels::{ExecutorLabel, THERMOS_EXECUTOR},
+    labels::{ExecutorLabel, THERMOS_EXECUTOR},
     task::{CommandInfo, TaskDraft},
 };
 use parking_lot::Mutex;

@@ -97,8 +97,6 @@ mod management;
 
 #[cfg(test)]
 mod changed_types;
-#[doc(hidden)]
-pub mod internal;
 #[cfg(test)]
 #[path = "../wire/src/mutations.rs"]
 mod mutations;
@@ -147,9 +145,23 @@ pub use libprocess_wire::{
 pub use management::http::routes::Endpoint;
 pub use management::inspect::control::AuditRecord;
 pub use management::inspect::{ActorInfo, Branch};
+#[doc(hidden)]
+pub use management::{
+    conditions,
+    inspect::{types::TypeStats, waits},
+};
 pub use management::{http, identity, spans, ui};
 pub use network::transport::connections::{ConnectionInfo, ReceiverCredit, ReceiverWindow};
 pub use network::{keys, reliable};
+#[doc(hidden)]
+pub use network::{
+    proxy,
+    relay::{MasterAddress, RelayUrl},
+    transport::{
+        quic::relayed::ClientPath,
+        virtual_address::{RELAYING_MASTER, is_virtual},
+    },
+};
 pub use node::builder::Builder;
 pub use node::dead_letters::{DeadLetter, DeadLetterFeed, DeadLetters};
 pub use node::{ConnectError, ExitRecord, Exits, Node, Phase, run_all_until_signal};
@@ -168,9 +180,21 @@ pub use runtime::role::Role;
 pub use runtime::supervisor::{
     ChildInfo, ChildPolicy, NewChild, Restart, Shutdown, Strategy, Supervisor, SupervisorBuilder,
 };
+#[doc(hidden)]
+pub use runtime::{
+    advice, backoff, collections,
+    engine::threads::SharedThread,
+    observers::preview::{Variant, VariantNames},
+    panics::quietly as without_panic_messages,
+};
 pub use runtime::{logging, metrics, os, pool, router};
 pub use storage::durable::Durable;
 pub use storage::journal;
+#[doc(hidden)]
+pub use storage::{
+    durable::round_trip::{RoundTripError, check as check_round_trip},
+    hosted,
+};
 
 #[doc = include_str!("../docs/guide.md")]
 pub mod guide {}

@@ -1,7 +1,7 @@
 //! The second layer: connections between nodes, and the keys that authenticate them.
 
 pub mod keys;
-pub(crate) mod proxy;
+pub mod proxy;
 pub(crate) mod relay;
 pub mod reliable;
 pub(crate) mod transport;

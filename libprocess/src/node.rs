@@ -79,6 +79,11 @@ impl Node {
         self.core.sleep(time).await;
     }
 
+    /// The result of `work`, unless it takes longer than `timeout` on the node's clock.
+    pub async fn within<T>(&self, timeout: Duration, work: impl Future<Output = T>) -> Option<T> {
+        self.core.within(timeout, work).await
+    }
+
     /// The node's random number generator.
     pub fn random(&self) -> Random {
         Random::new(self.core.clone())
@@ -99,7 +104,8 @@ impl Node {
     }
 
     /// Like [`Node::offload`], for short work that a store's writes wait for.
-    pub(crate) fn offload_for_store<T: Send + 'static>(
+    #[doc(hidden)]
+    pub fn offload_for_store<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> crate::runtime::os::files::Io<T> {
@@ -200,24 +206,27 @@ impl Node {
     }
 
     /// The role of one of the [`connections`](Self::connections).
-    pub(crate) fn peer_role(&self, peer: std::net::SocketAddr) -> Option<crate::Role> {
+    pub fn peer_role(&self, peer: std::net::SocketAddr) -> Option<crate::Role> {
         self.core.transport()?.peer_role(peer)
     }
 
     /// Connects again now if `peer` has missed three heartbeats, or has no connection. For callers that poll it.
-    pub(crate) fn redial_if_silent(&self, peer: std::net::SocketAddr) {
+    #[doc(hidden)]
+    pub fn redial_if_silent(&self, peer: std::net::SocketAddr) {
         if let Some(transport) = self.core.transport() {
             transport.redial_if_silent(peer, self.core.clock.now());
         }
     }
 
     /// The bytes of replies, and of large messages, that `peer` has yet to get.
-    pub(crate) fn unsent_bytes(&self, peer: std::net::SocketAddr) -> usize {
+    #[doc(hidden)]
+    pub fn unsent_bytes(&self, peer: std::net::SocketAddr) -> usize {
         self.core.transport().map_or(0, |transport| transport.unsent_bytes(peer))
     }
 
     /// The actors that have kept their threads from other actors for at least `min`, and for how long.
-    pub(crate) fn blocking_actors(&self, min: Duration) -> Vec<(String, Duration)> {
+    #[doc(hidden)]
+    pub fn blocking_actors(&self, min: Duration) -> Vec<(String, Duration)> {
         let mut turns = Vec::new();
         self.core.engine.scan_workers(&mut |worker| {
             let running = worker.running.load(std::sync::atomic::Ordering::Acquire);
@@ -229,13 +238,14 @@ impl Node {
     }
 
     /// Whether a connection to `peer` is established now.
-    pub(crate) fn is_connected(&self, peer: std::net::SocketAddr) -> bool {
+    pub fn is_connected(&self, peer: std::net::SocketAddr) -> bool {
         self.core.transport().is_some_and(|transport| transport.is_linked(peer))
     }
 
     /// On a master, its connected agents, and on an agent, its connected masters, each with the interval of its heartbeats.
     /// Peers of releases before 0.3.0 announce no interval, and are left out.
-    pub(crate) fn announced_heartbeats(&self) -> Vec<(std::net::SocketAddr, Duration)> {
+    #[doc(hidden)]
+    pub fn announced_heartbeats(&self) -> Vec<(std::net::SocketAddr, Duration)> {
         let peers = crate::network::transport::connections::peers(&self.core);
         let linked = peers.iter().filter(|peer| peer.is_linked());
         linked.filter_map(|peer| Some((peer.address, peer.announced_interval()?))).collect()
@@ -243,7 +253,8 @@ impl Node {
 
     /// Sets how many heartbeats per second a master sends to its agents before it stretches their interval. With a low rate,
     /// a few agents behave like a large cluster.
-    pub(crate) fn limit_heartbeats(&self, per_second: usize) {
+    #[doc(hidden)]
+    pub fn limit_heartbeats(&self, per_second: usize) {
         if let Some(transport) = self.core.transport() {
             transport.limit_heartbeats(per_second);
         }

@@ -1,11 +1,11 @@
 //! The first layer: actors, mailboxes and supervisors on one node, and the threads, clocks and files that they run on.
 
 pub(crate) mod actor;
-#[allow(missing_docs, reason = "internal")]
-pub(crate) mod advice;
-pub(crate) mod backoff;
-#[allow(missing_docs, reason = "internal")]
-pub(crate) mod collections;
+#[allow(missing_docs, reason = "only this workspace uses it")]
+pub mod advice;
+pub mod backoff;
+#[allow(missing_docs, reason = "only this workspace uses it")]
+pub mod collections;
 pub(crate) mod current;
 pub(crate) mod engine;
 pub mod logging;

@@ -1,6 +1,6 @@
 //! The third layer, with `cluster`: state that survives a restart.
 
 pub(crate) mod durable;
-#[allow(missing_docs, reason = "internal")]
-pub(crate) mod hosted;
+#[allow(missing_docs, reason = "only this workspace uses it")]
+pub mod hosted;
 pub mod journal;

@@ -36,7 +36,8 @@ mod probe;
 mod run;
 mod shrink;
 mod sim;
-pub(crate) mod stories;
+#[doc(hidden)]
+pub mod stories;
 
 pub use disk::DiskFaults;
 pub use layouts::pin_layout;
@@ -51,3 +52,6 @@ pub use crate::runtime::engine::faults::Faults;
 
 #[cfg(test)]
 mod tests;
+
+/// How long a test on the real clock should wait for a condition. Only a hang reaches it, even on a slow and busy machine.
+pub const HANG_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(240);

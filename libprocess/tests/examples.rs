@@ -17,10 +17,9 @@ use std::{
 };
 
 use libprocess::{
-    internal::HANG_TIMEOUT,
     os::blocking,
     prelude::*,
-    testing::{seeds, simulate},
+    testing::{HANG_TIMEOUT, seeds, simulate},
 };
 
 /// The path of an example's binary.

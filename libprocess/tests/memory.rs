@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use libprocess::{internal::HANG_TIMEOUT, keys::ClusterKey, prelude::*};
+use libprocess::{keys::ClusterKey, prelude::*, testing::HANG_TIMEOUT};
 
 /// Messages are 64 KB long.
 const BYTES: usize = 64 << 10;

@@ -9,12 +9,12 @@ use std::{
 use libprocess::{
     AskError, Node, Role,
     http::{Request, Response},
-    internal::HANG_TIMEOUT,
     os::{
         blocking,
         process::{Signal, look_up, signal},
         signals::ENDING,
     },
+    testing::HANG_TIMEOUT,
     time::millis,
 };
 use nix::sys::{prctl, signal::SigHandler};

@@ -25,14 +25,13 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use futures_util::lock::Mutex;
 use libprocess::http::{Access, Request, Response};
-use libprocess::internal::NodeInternal;
 use libprocess::prelude::*;
-use mesos_access::internal::balancers::{PUT_ROUTE, READ_ROUTE, REPORT_ROUTE};
-use mesos_access::internal::shares::{Slot, Slots};
+use mesos_access::balancers::{PUT_ROUTE, READ_ROUTE, REPORT_ROUTE};
 use mesos_access::policy::Policy;
 use mesos_access::security::Security;
-use mesos_access::{Approver, internal::SecurityInternal, messages};
-use mesos_protocol::internal::schedulers;
+use mesos_access::shares::{Slot, Slots};
+use mesos_access::{Approver, messages};
+use mesos_protocol::messages::schedulers;
 use serde_json::json;
 
 use crate::framework_state::records::RecordWriter;

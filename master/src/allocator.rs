@@ -14,8 +14,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use libprocess::prelude::*;
-use libprocess::{internal::collections::Collect, metrics::Timer};
-use mesos_allocator::{Allocated, Draws, InverseOffer, Options, Victim, internal::AllocatorInternal};
+use libprocess::{collections::Collect, metrics::Timer};
+use mesos_allocator::{Allocated, Draws, InverseOffer, Options, Victim};
 use mesos_protocol::resources::{ResourceQuantities, Resources};
 use mesos_protocol::roles::Role;
 use serde_json::json;

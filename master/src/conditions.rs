@@ -8,13 +8,11 @@ use std::time::Duration;
 
 use futures_util::future::{join_all, select};
 use libprocess::ConnectError;
-use libprocess::internal::NodeInternal;
-use libprocess::internal::conditions::{Condition, Kind, MAX_CLOCK_SKEW, Monitor, TICK};
+use libprocess::conditions::{Condition, Kind, MAX_CLOCK_SKEW, Monitor, TICK};
 use libprocess::keys::ClusterKey;
 use libprocess::prelude::*;
 use libprocess_raft::Member;
-use libprocess_raft::internal::ReplicaInternal;
-use mesos_protocol::internal::conditions::{ACTOR, GetTime};
+use mesos_protocol::messages::conditions::{ACTOR, GetTime};
 use mesos_protocol::messages::{leadership, state};
 use parking_lot::Mutex;
 

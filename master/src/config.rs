@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use libprocess::Role;
 use libprocess::time::{millis, mins, secs};
-use libprocess_raft::internal::ConfigInternal;
 use mesos_detector::zookeeper::Url;
 use mesos_protocol::messages::MASTER_PORT;
 use mesos_protocol::units::parse_duration;
@@ -43,7 +42,7 @@ pub struct Config {
     pub(crate) gateway: crate::gateway::GatewayFlags,
 
     #[command(flatten)]
-    pub(crate) modules: mesos_module::internal::ModuleFlags,
+    pub(crate) modules: mesos_module::ModuleFlags,
 
     /// All masters of the group, including this one, separated by commas. The list forms the group; afterwards, change it
     /// with `mesos masters add` and `mesos masters remove`.
@@ -102,20 +101,20 @@ impl Config {
     /// Declares that `mesos cluster init` has created the cluster. The master then never starts an empty one, and
     /// enforces the access policy even if it finds no users.
     #[must_use]
-    pub(crate) fn initialised(mut self, is_initialised: bool) -> Config {
+    pub fn initialised(mut self, is_initialised: bool) -> Config {
         self.policy.is_initialised = is_initialised;
         self
     }
 
     /// Stores uploads below this directory if the master has no work directory.
     #[must_use]
-    pub(crate) fn temporary_uploads(mut self, directory: std::path::PathBuf) -> Config {
+    pub fn temporary_uploads(mut self, directory: std::path::PathBuf) -> Config {
         self.uploads.fallback_directory = Some(directory);
         self
     }
 
     /// Runs this simulated program in place of the files in `--modules`.
-    pub(crate) fn simulate_modules(&mut self, program: Option<mesos_module::testing::Program>) {
+    pub fn simulate_modules(&mut self, program: Option<mesos_module::testing::Program>) {
         self.modules.simulated = program;
     }
 

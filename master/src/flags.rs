@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{ArgAction, ValueEnum};
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use mesos_allocator::constraints::PatternLimits;
 use mesos_allocator::policy::{self, Hierarchical, Order, Policy, PolicySettings, Refused};
 use mesos_protocol::flags;

@@ -19,8 +19,8 @@ use std::time::Duration;
 
 use libprocess::prelude::*;
 use libprocess_raft::Error;
-use mesos_protocol::internal::schedulers::StackScheduler;
 use mesos_protocol::messages::authentication::Authenticated;
+use mesos_protocol::messages::schedulers::StackScheduler;
 use mesos_protocol::messages::state::{Request, StateError};
 use serde_json::json;
 

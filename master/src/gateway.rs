@@ -4,9 +4,9 @@ use std::net::{IpAddr, SocketAddr};
 
 use ipnet::IpNet;
 use libprocess::http::BoxedFuture;
-use libprocess::internal::{Gateway, NodeInternal, RelayUrl, is_virtual};
 use libprocess::prelude::*;
-use mesos_protocol::internal::task_nodes;
+use libprocess::{RelayUrl, http::Gateway, is_virtual};
+use mesos_protocol::messages::task_nodes;
 
 use crate::access::log::addresses_of;
 use crate::replicated::Replica;

@@ -10,7 +10,6 @@ pub(crate) mod record;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use libprocess::internal::NodeInternal;
 use libprocess::prelude::*;
 use libprocess_raft::{Error, Member};
 

@@ -28,7 +28,7 @@ use std::sync::Arc;
 use libprocess::http::{Access, Request, Response};
 use libprocess::metrics::Counter;
 use libprocess::prelude::*;
-use mesos_access::internal::shares::{Slot, Slots};
+use mesos_access::shares::{Slot, Slots};
 use mesos_http::acl::Approver;
 use mesos_http::model::Detail;
 

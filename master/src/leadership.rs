@@ -5,11 +5,10 @@ use std::time::Duration;
 
 use libprocess::Phase;
 use libprocess::http::{Access, Request, Response};
-use libprocess::internal::NewChildInternal;
 use libprocess::metrics::Gauge;
 use libprocess::prelude::*;
 use libprocess_raft::Status;
-use mesos_protocol::internal::ResolveMasters;
+use mesos_protocol::messages::ResolveMasters;
 use mesos_protocol::messages::{leadership, state};
 
 use crate::access::agents::EnforcingAgents;
@@ -31,7 +30,7 @@ pub(crate) struct Args {
     pub(crate) max_subscribers: usize,
     pub(crate) backups: Option<backups::Settings>,
     pub(crate) enforcing_agents: EnforcingAgents,
-    pub(crate) hooks: Option<mesos_module::internal::Hooks>,
+    pub(crate) hooks: Option<mesos_module::Hooks>,
 }
 
 #[derive(Debug)]
@@ -312,7 +311,7 @@ async fn start_leader(
     let framework_state = leader.child::<framework_state::Server>(state::ACTOR, replica.clone()).on_network_thread();
     framework_state.start().await.map_err(start_failure)?;
     // Summing up a year blocks its thread.
-    let accounting = leader.child::<usage::Server>(mesos_protocol::internal::usage::ACTOR, replica.clone()).blocking();
+    let accounting = leader.child::<usage::Server>(mesos_protocol::usage::ACTOR, replica.clone()).blocking();
     accounting.start().await.map_err(start_failure)?;
     if let Some(settings) = backups {
         leader.child::<backups::Backups>("backups", (settings, replica)).start().await.map_err(start_failure)?;

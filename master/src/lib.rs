@@ -63,8 +63,6 @@ mod gateway;
 mod handover;
 mod http;
 mod identities;
-#[doc(hidden)]
-pub mod internal;
 mod key_check;
 mod leadership;
 mod master;
@@ -83,18 +81,19 @@ mod view;
 mod work_dir;
 mod zookeeper;
 
-use libprocess::internal::NodeInternal;
 use libprocess::prelude::*;
-use libprocess_raft::{Replica, StateMachine, internal::ConfigInternal};
-use mesos_access::internal::SecurityInternal;
-use mesos_module::internal::{Hooks, Modules};
+use libprocess_raft::{Replica, StateMachine};
+use mesos_module::{Hooks, Modules};
 
 pub use access::secrets::keep_retired_key;
 pub use config::Config;
 pub use flags::{Flags, RegistryKind};
 pub use work_dir::{BackupSummary, RecoverySummary, check_backup, check_recovery, recover, restore};
 
+pub use flags::Planted;
+pub use gateway::GatewayFlags;
 use work_dir::WorkDir;
+pub use work_dir::holds_state;
 
 /// Starts a master on a node. A single master leads when this returns; a member of a group does not wait for an election.
 /// The returned supervisor exits when restarts no longer help.
@@ -147,7 +146,7 @@ async fn start_children(node: &Node, control: &Supervisor, config: Config) -> Re
     let members = conditions::MemberConditions::default();
     let args = conditions::Args { replica: replica.clone(), work_dir: flags.work_dir.clone(), members: members.clone() };
     // An actor that blocks its thread must not stop the one that watches it.
-    let watcher = control.child::<conditions::Watcher>(mesos_protocol::internal::conditions::ACTOR, args).pinned();
+    let watcher = control.child::<conditions::Watcher>(mesos_protocol::messages::conditions::ACTOR, args).pinned();
     watcher.start().await.map_err(start_failure)?;
     // Before the other routes, which the policy guards.
     let enforcing_agents = access::agents::EnforcingAgents::new(node.address());
@@ -173,12 +172,7 @@ async fn start_children(node: &Node, control: &Supervisor, config: Config) -> Re
     control.child::<handover::Handover>(handover::ACTOR, replica.clone()).start().await.map_err(start_failure)?;
     control.child::<http::files::Files>("files", ()).start().await.map_err(start_failure)?;
     let args = (config.uploads.settings(flags.work_dir.as_deref()), replica.clone());
-    control
-        .child::<uploads::Server>(mesos_protocol::internal::uploads::ACTOR, args)
-        .spread()
-        .start()
-        .await
-        .map_err(start_failure)?;
+    control.child::<uploads::Server>(mesos_protocol::uploads::ACTOR, args).spread().start().await.map_err(start_failure)?;
     if let Some(settings) = config.zookeeper().map_err(Exit::failed)? {
         control
             .child::<zookeeper::ZooKeeper>("zookeeper", (settings, replica.clone(), recovered_cluster))

@@ -39,10 +39,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::time::Duration;
 
-use libprocess::{
-    Address,
-    internal::{collections::LookupMap, conditions::Kind},
-};
+use libprocess::{Address, collections::LookupMap, conditions::Kind};
 use mesos_allocator::AgentFacts;
 use mesos_allocator::constraints::PatternLimits;
 use mesos_protocol::ids::{AgentId, ClusterId, FrameworkId, InvalidId, OfferId, OperationId, Term, UpdateUuid};
@@ -111,7 +108,7 @@ pub(crate) enum Effect {
     /// Sends this to a connected agent, in order with its other messages.
     Executors(AgentId, mesos_protocol::messages::executors::ToAgent),
     /// Launches tasks on a connected agent, with the values of the secrets that they reference.
-    LaunchWithSecrets(AgentId, mesos_access::internal::messages::ToAgent),
+    LaunchWithSecrets(AgentId, mesos_access::secrets::messages::ToAgent),
     /// Ask the hooks about the waiting launch with this ticket; then [`Master::on_reviewed`].
     Review(AgentId, u64),
     /// Send to a connected framework.

@@ -23,13 +23,10 @@ use std::time::Duration;
 
 use libprocess::http::{Access, Request, Response};
 use libprocess::prelude::*;
-use libprocess::{CapacityNotice, Phase, internal::NodeInternal};
-use mesos_module::internal::{Hooks, Verdict};
+use libprocess::{CapacityNotice, Phase};
+use mesos_module::{Hooks, Verdict};
 use mesos_protocol::ids::{AgentId, FrameworkId, UpdateUuid};
-use mesos_protocol::{
-    internal::conditions,
-    messages::{master_agent, master_scheduler, operations},
-};
+use mesos_protocol::messages::{conditions, master_agent, master_scheduler, operations};
 
 use crate::access::agents::EnforcingAgents;
 use crate::access::log::CommitError;

@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 
 use libprocess::http::{Access, Request, Response};
 use libprocess::prelude::*;
-use libprocess::{Shutdown, internal::collections::LookupMap};
-use mesos_access::internal::shares::{Slot, Slots};
+use libprocess::{Shutdown, collections::LookupMap};
+use mesos_access::shares::{Slot, Slots};
 use mesos_http::RecordStream;
 use mesos_http::acl::Approver;
 use mesos_protocol::ids::{FrameworkId, UpdateUuid};

@@ -15,13 +15,12 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use libprocess::{
     http::{self, Access},
-    identity::Revocations,
-    internal::{NodeInternal, tasks::node_id},
+    identity::{Revocations, tasks::node_id},
     prelude::*,
 };
-use mesos_access::{Approver, internal::shares::Slots, policy::Policy, security::Security};
-use mesos_module::internal::{Problem, Problems};
-use mesos_protocol::internal::task_nodes::{
+use mesos_access::{Approver, policy::Policy, security::Security, shares::Slots};
+use mesos_module::{Problem, Problems};
+use mesos_protocol::messages::task_nodes::{
     ACTOR, Caller, MASTER_CALL_ROUTE, MASTER_ROUTE, MAX_NODES_PER_EXECUTOR, Member, POLL_INTERVAL, Refusal, Request,
     Response, Settings, Sync, ToMaster, Version, check_node_name,
 };

@@ -20,13 +20,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use libprocess::conditions::{Condition, Kind};
 use libprocess::http::{Request, Response};
-use libprocess::internal::NodeInternal;
-use libprocess::internal::conditions::{Condition, Kind};
 use libprocess::prelude::*;
 use mesos_access::Approver;
-use mesos_access::internal::shares::{Slot, Slots};
-use mesos_protocol::internal::uploads::{Download, DownloadError, FileId};
+use mesos_access::shares::{Slot, Slots};
+use mesos_protocol::uploads::{Download, DownloadError, FileId};
 use mesos_protocol::values::Blob;
 use serde_json::json;
 

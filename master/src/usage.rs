@@ -13,13 +13,12 @@ use std::{collections::VecDeque, time::Duration};
 
 use libprocess::{
     http::{Access, Request, Response},
-    internal::NodeInternal,
     prelude::*,
 };
 use mesos_access::Approver;
 use mesos_protocol::{
-    internal::usage::{HOUR, MAX_ROWS, ROUTE, Submit},
     messages::state::{CommitId, Write},
+    usage::{HOUR, MAX_ROWS, ROUTE, Submit},
 };
 
 use self::records::Batch;

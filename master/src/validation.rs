@@ -6,7 +6,7 @@ pub(crate) mod operation;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use mesos_allocator::constraints::{Constraints, PatternLimits};
 use mesos_protocol::agent::AgentInfo;
 use mesos_protocol::checks::{CheckProbe, HealthProbe};

@@ -11,7 +11,7 @@ use std::{fs, io};
 use libprocess::os::files::Disk;
 use libprocess::prelude::*;
 use libprocess_raft::StateMachine;
-use mesos_access::internal::withdrawals;
+use mesos_access::withdrawals;
 use mesos_protocol::ids::{ClusterId, Term};
 
 use crate::framework_state::owners::belongs_to_masters;

@@ -150,7 +150,7 @@ pub enum StatusLabel {
     ///
     /// Set by a custom executor's driver.
     Result,
-    /// The [digest](crate::internal::images::ImageDigest) of the task's image, in a container of type `MESOS`.
+    /// The [digest](crate::images::ImageDigest) of the task's image, in a container of type `MESOS`.
     ///
     /// Set by the agent, which removes an executor's value.
     ImageDigest,

@@ -22,10 +22,10 @@ pub mod executor;
 pub mod flags;
 pub mod framework;
 pub mod ids;
-mod images;
 #[doc(hidden)]
-pub mod internal;
-mod labels;
+pub mod images;
+#[doc(hidden)]
+pub mod labels;
 pub mod master;
 pub mod messages;
 #[cfg(test)]
@@ -40,10 +40,17 @@ pub mod roles;
 mod secret_urls;
 pub mod status;
 pub mod task;
+#[doc(hidden)]
+pub mod ui;
 pub mod units;
-mod uploads;
-mod usage;
+#[doc(hidden)]
+pub mod uploads;
+#[doc(hidden)]
+pub mod usage;
 pub mod values;
+
+#[doc(hidden)]
+pub use secret_urls::SecretUrl;
 
 #[cfg(test)]
 use libprocess_wire::codec; // where `mutations` looks for it

@@ -22,23 +22,29 @@ macro_rules! precompiled_codec {
 
         #[inline(never)]
         fn __describe() -> libprocess_wire::WireType {
-            libprocess_wire::internal::describe::<Self>()
+            libprocess_wire::WireType::describe::<Self>()
         }
     };
 }
 
 pub mod agent_executor;
 pub mod authentication;
-#[allow(missing_docs, reason = "internal")]
-pub(crate) mod conditions;
+#[allow(missing_docs, reason = "only this workspace uses it")]
+#[doc(hidden)]
+pub mod conditions;
 pub mod executors;
 pub mod leadership;
 pub mod master_agent;
 pub mod master_scheduler;
 pub mod operations;
-pub(crate) mod schedulers;
+#[doc(hidden)]
+pub mod schedulers;
 pub mod state;
-pub(crate) mod task_nodes;
+#[doc(hidden)]
+pub mod task_nodes;
 
 #[cfg(test)]
 mod tests;
+
+#[doc(hidden)]
+pub use self::leadership::{addresses::ResolveMasters, invitation::Invitation};

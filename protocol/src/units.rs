@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use libprocess_wire::internal::units::{self, TIMES, Unit};
+use libprocess_wire::units::{self, TIMES, Unit};
 
 /// Units of size by name, in bytes, smallest first. As in Mesos, each is 1024 times the one before.
 const SIZES: &[Unit] = &[(&["B"], 1), (&["KB"], 1 << 10), (&["MB"], 1 << 20), (&["GB"], 1 << 30), (&["TB"], 1 << 40)];

@@ -44,17 +44,13 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use libprocess::{
     CapacityNotice, Outbox, Phase as Phases,
+    collections::LookupMap,
     http::{Request, Response},
-    internal::collections::LookupMap,
     prelude::*,
 };
-use mesos_containerizer::{
-    Ended, LaunchError,
-    internal::{actors, host::Host},
-    launcher::Launched,
-};
+use mesos_containerizer::{Ended, LaunchError, actors, host::Host, launcher::Launched};
 use mesos_detector::Detector;
-use mesos_module::internal::{Hooks, Verdict};
+use mesos_module::{Hooks, Verdict};
 use mesos_protocol::{
     agent::AgentInfo,
     ids::{AgentId, ClusterId, ContainerId, Term},
@@ -128,7 +124,7 @@ pub(crate) enum Message {
     /// From the master, about custom and default executors.
     Runs(Sender, messages::executors::ToAgent),
     /// From the master, about tasks that reference secrets.
-    Secrets(Sender, mesos_access::internal::messages::ToAgent),
+    Secrets(Sender, mesos_access::secrets::messages::ToAgent),
     /// A request to `/api/v1/executor`.
     ExecutorCall(Request, Reply<Response>),
     /// The uid of the executor that a request names was looked up.
@@ -144,9 +140,9 @@ pub(crate) enum Message {
     /// A search for the leading master has finished.
     Found(Result<std::net::SocketAddr, mesos_detector::Error>),
     /// Time to check the connections to the masters.
-    CheckLeader(mesos_detector::internal::LeaderCheck),
+    CheckLeader(mesos_detector::LeaderCheck),
     /// From a new leader.
-    Invited(Sender, mesos_protocol::internal::Invitation),
+    Invited(Sender, mesos_protocol::messages::Invitation),
     /// A batch is on disk, or the checkpoint actor has failed.
     Committed(bool),
     /// The journal cannot write for this reason, and keeps trying.
@@ -192,7 +188,7 @@ pub(crate) enum Message {
     /// From the resource estimator and the QoS controller.
     Lending(crate::lending::Request),
     /// From the fetcher.
-    Download(mesos_protocol::internal::uploads::Download),
+    Download(mesos_protocol::uploads::Download),
     /// An outbox can send again.
     CapacityNotice(To, CapacityNotice),
 }

@@ -25,10 +25,9 @@ use std::{
 use futures_util::future::{Either, select};
 use libprocess::{
     http::{Access, Request, Response},
-    internal::NodeInternal,
     prelude::*,
 };
-use mesos_containerizer::{Boxed, internal::host::Host};
+use mesos_containerizer::{Boxed, host::Host};
 use mesos_protocol::ids::ContainerId;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;

@@ -22,8 +22,8 @@ use std::{
 };
 
 use libprocess::prelude::*;
-use mesos_containerizer::internal::{host::Host, log_spool::LogSpool};
-use mesos_fetcher::internal::objects::Store;
+use mesos_containerizer::{host::Host, log_spool::LogSpool};
+use mesos_fetcher::objects::Store;
 
 pub(crate) use self::flags::ArchiveFlags;
 use self::manifest::Manifest;

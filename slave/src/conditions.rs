@@ -6,16 +6,13 @@ use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use libprocess::{
     ConnectError,
-    internal::{
-        NodeInternal,
-        conditions::{Condition, MAX_CLOCK_SKEW, Monitor, TICK},
-    },
+    conditions::{Condition, MAX_CLOCK_SKEW, Monitor, TICK},
     prelude::*,
     time::hours,
 };
 use mesos_protocol::{
     ids::AgentId,
-    internal::conditions::{self, GetTime, REPORT_INTERVAL, Report},
+    messages::conditions::{self, GetTime, REPORT_INTERVAL, Report},
 };
 use parking_lot::Mutex;
 

@@ -6,8 +6,8 @@ use std::{
 };
 
 use clap::{ArgAction, ValueEnum};
-use mesos_containerizer::{ContainerFlags, internal::ContainerFlagsInternal};
-use mesos_module::internal::{ModuleFlags, ModuleSpec};
+use mesos_containerizer::ContainerFlags;
+use mesos_module::{ModuleFlags, ModuleSpec};
 use mesos_protocol::{container::ContainerInfo, units::parse_duration};
 
 use crate::{Flags, archive::ArchiveFlags};
@@ -33,7 +33,7 @@ pub struct Config {
     #[command(flatten)]
     pub(crate) lending: crate::lending::LendingFlags,
     /// The agent's region and zone: REGION/ZONE, or the JSON of a DomainInfo.
-    #[arg(long, env = "MESOS_DOMAIN", value_name = "DOMAIN", value_parser = mesos_v1::internal::parse_domain)]
+    #[arg(long, env = "MESOS_DOMAIN", value_name = "DOMAIN", value_parser = mesos_v1::convert::parse_domain)]
     pub(crate) domain: Option<mesos_protocol::agent::Domain>,
     #[command(flatten)]
     pub(crate) api: ApiFlags,
@@ -169,7 +169,7 @@ impl Config {
     }
 
     /// Checks `--log_archive` and its flags, without contacting a server.
-    pub(crate) fn check_log_archive(&self) -> Result<(), String> {
+    pub fn check_log_archive(&self) -> Result<(), String> {
         self.archive.target().map(drop)
     }
 
@@ -178,17 +178,17 @@ impl Config {
         Ok((self.modules.hooks()?, self.modules.isolators(&self.containers.isolator_modules())?))
     }
 
-    pub(crate) fn check_default_container(&self) -> Result<(), String> {
+    pub fn check_default_container(&self) -> Result<(), String> {
         let Some(info) = &self.default_container_info else { return Ok(()) };
         self.containers.admit(info).map_err(|why| format!("--default_container_info: {why}"))
     }
 
-    pub(crate) fn check_modules(&self) -> Result<(), String> {
+    pub fn check_modules(&self) -> Result<(), String> {
         self.hooks_and_isolators().map(drop)
     }
 
     /// Runs this simulated program in place of the files in `--modules`.
-    pub(crate) fn simulate_modules(&mut self, program: Option<mesos_module::testing::Program>) {
+    pub fn simulate_modules(&mut self, program: Option<mesos_module::testing::Program>) {
         self.modules.simulated = program;
     }
 

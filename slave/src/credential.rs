@@ -2,8 +2,7 @@
 
 use libprocess::{
     Node, Sender,
-    internal::{ExecutorCredentialInternal, lasting_executor_credential},
-    keys::executor_credential,
+    keys::{executor_credential, lasting_executor_credential},
 };
 use mesos_containerizer::Credential;
 use mesos_protocol::ids::{ContainerId, ExecutorId};
@@ -50,13 +49,12 @@ fn run(executor_id: &ExecutorId, container_id: &ContainerId) -> String {
 
 #[cfg(test)]
 mod tests {
-    use libprocess::internal::BuilderInternal;
     use libprocess::{
         keys::{ClusterKey, ExecutorCredential},
         os::blocking::wait,
         prelude::*,
     };
-    use mesos_protocol::internal::task_nodes::{ACTOR, ToAgent};
+    use mesos_protocol::messages::task_nodes::{ACTOR, ToAgent};
 
     use super::*;
 

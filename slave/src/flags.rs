@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::ArgAction;
-use mesos_detector::internal::DetectorInternal;
 use mesos_protocol::attributes::Attributes;
 use mesos_protocol::flags;
 use mesos_protocol::roles::Role;
@@ -98,7 +97,7 @@ impl Flags {
         let master = self.master.clone().filter(|master| !master.is_empty());
         let master = master.ok_or("an agent needs a master to register with: set --master=HOST:PORT")?;
         let master = mesos_detector::Detector::new(&master)
-            .and_then(DetectorInternal::without_urls)
+            .and_then(Detector::without_urls)
             .map_err(|error| format!("--master: {error}"))?
             .spec();
         let work_dir = self.work_dir.clone().filter(|work_dir| !work_dir.as_os_str().is_empty());

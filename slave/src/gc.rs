@@ -2,11 +2,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use libprocess::internal::NodeInternal;
 use libprocess::prelude::*;
 use mesos_containerizer::{
     Collected,
-    internal::host::{ResultRetention, Sandboxes},
+    host::{ResultRetention, Sandboxes},
 };
 
 use crate::config::GcFlags;

@@ -49,8 +49,6 @@ mod default_container;
 mod environment;
 mod flags;
 mod gc;
-#[doc(hidden)]
-pub mod internal;
 mod lending;
 mod metrics;
 mod modules;
@@ -68,17 +66,14 @@ mod withdrawals;
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
-use libprocess::internal::NodeInternal;
 use libprocess::prelude::*;
-use mesos_containerizer::{
-    Launcher, Machine,
-    internal::{actors, host::Host},
-};
+use mesos_containerizer::{Launcher, Machine, actors, host::Host};
 use mesos_detector::Detector;
 use mesos_protocol::agent::{AgentCapability, AgentInfo};
 
 pub use config::Config;
 pub use flags::Flags;
+pub use flags::Planted;
 pub use status_updates::{RETRY_FIRST, RETRY_MAX};
 
 /// The last access policy, in the work directory.
@@ -162,7 +157,7 @@ async fn start_actors(node: &Node, config: Config, launcher: Arc<dyn Launcher>) 
         let args = usage::Args { sampler: sampler.clone(), file, report_interval: config.usage.usage_report_interval };
         let usage = usage::start(&supervisor, args).await?;
         if durable && node.gate::<mesos_access::security::Security>().is_some() {
-            let file = work_dir.join(mesos_access::internal::withdrawals::FILE);
+            let file = work_dir.join(mesos_access::withdrawals::FILE);
             supervisor.child::<withdrawals::Keeper>(withdrawals::ACTOR, file).start().await?;
         }
         let (config, boot_id) = (config.clone(), host.system.boot_id());
@@ -192,7 +187,7 @@ async fn start_actors(node: &Node, config: Config, launcher: Arc<dyn Launcher>) 
         }
         node.conditions().serve_ready();
         lending::start(&supervisor, &lending, agent.clone(), sampler.clone()).await?;
-        supervisor.child::<task_nodes::Relay>(mesos_protocol::internal::task_nodes::ACTOR, agent).start().await
+        supervisor.child::<task_nodes::Relay>(mesos_protocol::messages::task_nodes::ACTOR, agent).start().await
     };
     if let Err(why) = started.await {
         node.stop(&supervisor.pid(), CONTAINERS_END_WITHIN).await;

@@ -4,11 +4,11 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use libprocess::{
     Node, Pid,
-    internal::collections::Collect,
+    collections::Collect,
     metrics::{Counter, Gauge},
     time::secs,
 };
-use mesos_containerizer::internal::host::Containers;
+use mesos_containerizer::host::Containers;
 use mesos_protocol::{
     resources::{Name, Resources},
     status::TaskState,

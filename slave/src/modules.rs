@@ -3,8 +3,8 @@
 use std::{path::Path, sync::Arc};
 
 use libprocess::prelude::*;
-use mesos_containerizer::internal::actors::{Client, start_isolators};
-use mesos_module::internal::{Hooks, Modules};
+use mesos_containerizer::actors::{Client, start_isolators};
+use mesos_module::{Hooks, Modules};
 
 use crate::{Config, conditions::Registration};
 

@@ -10,8 +10,8 @@ use std::{
     sync::Arc,
 };
 
-use libprocess::{internal::checked_json, os::files::Disk};
-use mesos_containerizer::internal::host::Volumes;
+use libprocess::os::{checked_json, files::Disk};
+use mesos_containerizer::host::Volumes;
 use mesos_protocol::{
     ids::{AgentId, UpdateUuid},
     messages::operations::Record,

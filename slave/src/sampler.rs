@@ -7,7 +7,7 @@ use libprocess::{
     Node,
     time::{millis, secs},
 };
-use mesos_containerizer::{Boxed, Usage, internal::host::Containers};
+use mesos_containerizer::{Boxed, Usage, host::Containers};
 use mesos_protocol::ids::ContainerId;
 use parking_lot::Mutex;
 

@@ -5,11 +5,14 @@ use std::{
     sync::Arc,
 };
 
-use libprocess::{Reply, internal::collections::Collect};
+use libprocess::{Reply, collections::Collect};
 use mesos_containerizer::SandboxPath;
 use mesos_protocol::{
-    container::ContainerStatus, executor::ExecutorInfo, internal::task_nodes::Refusal, messages::operations::Record,
-    prelude::*, task::Task,
+    container::ContainerStatus,
+    executor::ExecutorInfo,
+    messages::{operations::Record, task_nodes::Refusal},
+    prelude::*,
+    task::Task,
 };
 
 use crate::{

@@ -5,14 +5,14 @@ use std::{
     sync::Arc,
 };
 
-use libprocess::{Address, Outbox, Pid, internal::collections::Collect};
-use mesos_containerizer::{ContainerConfig, ExecutorProgram, Sandbox, internal::actors::Client};
+use libprocess::{Address, Outbox, Pid, collections::Collect};
+use mesos_containerizer::{ContainerConfig, ExecutorProgram, Sandbox, actors::Client};
 use mesos_protocol::{
     container::ContainerStatus,
     executor::{ExecutorInfo, ExecutorKind},
     framework::FrameworkInfo,
     ids::{ContainerId, ExecutorId, FrameworkId, TaskId, UpdateUuid},
-    internal::labels::{BATCH_EXECUTOR, ExecutorLabel, THERMOS_EXECUTOR},
+    labels::{BATCH_EXECUTOR, ExecutorLabel, THERMOS_EXECUTOR},
     messages::{agent_executor::ToExecutor, executors::RunId},
     resources::{ResourceLimits, Resources},
     status::{Reason, TaskState, TaskStatus},

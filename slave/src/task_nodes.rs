@@ -6,17 +6,16 @@
 use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
 use libprocess::{
-    http::{self, Access},
-    internal::{
-        NodeInternal,
+    http::{
+        self, Access,
         calls::{self, Failure},
-        tasks::node_id,
     },
+    identity::tasks::node_id,
     prelude::*,
 };
 use mesos_protocol::{
     ids::ContainerId,
-    internal::task_nodes::{
+    messages::task_nodes::{
         ACTOR, AGENT_CALL_ROUTE, AGENT_ROUTE, Caller, MAX_NAME_BYTES, MAX_NODES_PER_TASK, Origin, POLL_INTERVAL, Refusal,
         Request, Sync, ToAgent, ToMaster, check_node_name,
     },

@@ -13,10 +13,10 @@ use std::{
 };
 
 use libprocess::prelude::*;
-use mesos_containerizer::{Usage, internal::FinalUsage};
+use mesos_containerizer::{FinalUsage, Usage};
 use mesos_protocol::{
     ids::{AgentId, ContainerId},
-    internal::usage::{ACTOR, Account, MAX_ROWS, Submit},
+    usage::{ACTOR, Account, MAX_ROWS, Submit},
 };
 
 use self::ledger::Ledger;
@@ -269,7 +269,7 @@ async fn load(node: &Node, file: &Path) -> Result<Ledger, Exit> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Ledger::default()),
         Err(error) => return Err(Exit::failed(format!("cannot read {}: {error}; repair or remove it", file.display()))),
     };
-    let verified = libprocess::internal::checked_json::verify(&bytes);
+    let verified = libprocess::os::checked_json::verify(&bytes);
     if verified.is_ok() && serde_json::from_slice::<Header>(&bytes).is_ok_and(|header| header.version > ledger::VERSION) {
         return Err(Exit::failed(format!(
             "{} is from a newer release; upgrade the agent or remove the file",

@@ -5,7 +5,7 @@
 use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
 use libprocess::prelude::*;
-use mesos_access::internal::withdrawals::{Answer, MAX_HEADER_BYTES, Request, WATCH_INTERVAL, header};
+use mesos_access::withdrawals::{Answer, MAX_HEADER_BYTES, Request, WATCH_INTERVAL, header};
 use mesos_protocol::{ids::ClusterId, values::Blob};
 
 pub(crate) const ACTOR: &str = "withdrawals";

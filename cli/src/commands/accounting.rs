@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use mesos_client::output;
-use mesos_protocol::{internal::usage::ROUTE, roles::Role, units::parse_duration};
+use mesos_protocol::{roles::Role, units::parse_duration, usage::ROUTE};
 use serde_json::Value;
 
 use super::{list, show};

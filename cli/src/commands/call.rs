@@ -6,12 +6,14 @@ use std::{io::Read, time::Duration};
 
 use clap::Args;
 use libprocess::{
-    http::Request,
-    internal::calls::{self, IDEMPOTENCY_KEY},
+    http::{
+        Request,
+        calls::{self, IDEMPOTENCY_KEY},
+    },
     time::{millis, secs},
 };
 use mesos_protocol::{
-    internal::task_nodes::{MASTER_CALL_ROUTE, split_name},
+    messages::task_nodes::{MASTER_CALL_ROUTE, split_name},
     units::parse_duration,
 };
 use serde_json::Value;

@@ -8,12 +8,11 @@ use std::{
 use clap::Args;
 use libprocess::{
     Node, Pid, Role,
-    internal::BuilderInternal,
     os::{self, blocking, process::Signal},
 };
 use mesos_daemon::{LogFlags, LoopbackFlags, UpkeepFlags, run_until_stopped};
 use mesos_detector::local_ip_towards;
-use mesos_discovery::{dns, internal::ConfigInternal, lb};
+use mesos_discovery::{dns, lb};
 
 use crate::{
     config::{ConfigFlags, Loaded, Source},

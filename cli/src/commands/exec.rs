@@ -7,7 +7,7 @@ use std::io::{self, IsTerminal};
 use clap::Args;
 use mesos_client::session::{Session, executor_container};
 use mesos_framework::workloads::State;
-use mesos_http::internal::session::task_container;
+use mesos_http::session::task_container;
 use mesos_protocol::{container::TtyInfo, task::CommandInfo};
 
 use super::{logs, on, workload::details::summary};

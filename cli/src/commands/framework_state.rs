@@ -8,7 +8,7 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use clap::{Args, Subcommand};
 use libprocess::time::{millis, secs};
 use mesos_driver::state::{Entry, Error, StateError, Store, Write};
-use mesos_protocol::internal::schedulers::NAMESPACES_ROUTE;
+use mesos_protocol::messages::schedulers::NAMESPACES_ROUTE;
 use serde::Serialize;
 use serde_json::{Value, json, value::RawValue};
 

@@ -15,12 +15,11 @@ use futures_util::future::try_join_all;
 use libprocess::{
     Node, Pid, Role,
     http::Request,
-    internal::BuilderInternal,
     keys::ClusterKey,
     os::{blocking, folder_lock::FolderLock},
     run_all_until_signal,
 };
-use mesos_framework::internal::LocalNeeds;
+use mesos_framework::LocalNeeds;
 
 use crate::{
     args::LocalArgs,
@@ -123,11 +122,7 @@ async fn serve(cluster: &Embedded, args: &LocalArgs, as_json: bool) -> Result<()
         }
         tell(cluster, &frameworks, as_json)?;
         let failures = frameworks.iter().map(|Framework { kind, node, top }| async move {
-            Err::<(), _>(Failure::new(format!(
-                "{} gave up: {}",
-                kind.name,
-                mesos_driver::internal::exit_reason(node, top).await
-            )))
+            Err::<(), _>(Failure::new(format!("{} gave up: {}", kind.name, mesos_driver::exit_reason(node, top).await)))
         });
         try_join_all(failures).await?;
         pending().await

@@ -1,6 +1,6 @@
 //! `mesos partitions`: the partitions of keyed actors, with their leaders, replicas, sizes and lag.
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use serde_json::Value;
 
 use super::{connections::size, list, text};

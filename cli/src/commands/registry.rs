@@ -11,7 +11,7 @@ use std::{
 use clap::Subcommand;
 use libprocess::{
     http::Request,
-    internal::{Durability, FileAccess},
+    os::{Durability, FileAccess},
 };
 use mesos_client::plan::{Action, ConsentFlags, Effect, Plan};
 use mesos_master::{BackupSummary, RecoverySummary};
@@ -132,7 +132,7 @@ fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
     if fs::symlink_metadata(path).is_ok_and(|metadata| !metadata.is_file()) {
         return Err(io::Error::other("it is not a regular file; choose another name"));
     }
-    libprocess::internal::replace_file(path, bytes, FileAccess::Private, Durability::Synced)
+    libprocess::os::replace_file(path, bytes, FileAccess::Private, Durability::Synced)
 }
 
 fn report(verb: &str, path: &Path, summary: &BackupSummary, as_json: bool) -> Result<(), Failure> {

@@ -11,7 +11,7 @@ use std::{
 use base64::{Engine, prelude::BASE64_STANDARD};
 use clap::Subcommand;
 use mesos_access::{
-    internal::balancers::StoredName,
+    balancers::StoredName,
     secrets::{MAX_VALUE_BYTES, SecretName},
 };
 use mesos_client::plan::{ConsentFlags, YesFlag};

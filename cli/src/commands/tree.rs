@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, net::SocketAddr};
 
-use libprocess::{http::Request, internal::collections::Collect, time::secs};
+use libprocess::{collections::Collect, http::Request, time::secs};
 use serde_json::{Value, json};
 
 use super::{doing, list, list_of, text};

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
 use futures_util::{StreamExt, stream};
-use libprocess::{http::Request, internal::collections::Collect};
+use libprocess::{collections::Collect, http::Request};
 use serde_json::Value;
 
 use super::text;

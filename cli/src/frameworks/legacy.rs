@@ -6,7 +6,6 @@ use clap::{Args, Command};
 use libprocess::{
     Builder, Exit, Node, Pid,
     http::{Credential, Https},
-    internal::BuilderInternal,
 };
 use mesos_daemon::{DaemonFlags, TlsFlags, secrets::read_text};
 

@@ -20,7 +20,7 @@ use mesos_framework::tasks;
 use mesos_protocol::{
     framework::FrameworkInfo,
     ids::{FrameworkId, TaskId},
-    internal::{TaskDraftInternal, images::ImageDigest},
+    images::ImageDigest,
     offer::{Filters, Offer},
     resources::{Name, Resources},
     status::{Reason, TaskState},

@@ -4,7 +4,7 @@ use std::{net::SocketAddr, path::Path};
 
 use clap::Args;
 use libprocess::{Node, http::Request};
-use mesos_access::internal::balancers::{READ_ROUTE, Read};
+use mesos_access::balancers::{READ_ROUTE, Read};
 
 use super::{Daemon, host::Host};
 use crate::{

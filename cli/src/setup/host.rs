@@ -13,7 +13,7 @@ use mesos_daemon::{
     files,
     issuer::{CLUSTER_AUTHORITY, dns_name},
 };
-use mesos_master::internal::GatewayFlags;
+use mesos_master::GatewayFlags;
 
 use super::{
     Daemon,

@@ -111,9 +111,7 @@ pub(crate) fn run(args: &InitArgs, as_json: bool) -> Result<(), Failure> {
 fn check_state(host: &Host, wants_new_cluster: bool) -> Result<(), Failure> {
     let (Some(masters), work_dir) = (host.masters(), &host.work_dir) else { return Ok(()) };
     let shown = work_dir.display();
-    if wants_new_cluster
-        && with_master_stopped(work_dir, async |node| mesos_master::internal::holds_state(node, work_dir).await)?
-    {
+    if wants_new_cluster && with_master_stopped(work_dir, async |node| mesos_master::holds_state(node, work_dir).await)? {
         return Err(Failure::new(format!("{shown} holds a cluster's state; move it away, or leave out --new-cluster")));
     }
     let name = host.hostname.as_ref().map(|name| format!("{name}:{}", host.address.port()));

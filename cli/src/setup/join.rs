@@ -10,7 +10,7 @@ use mesos_daemon::{
     LoopbackFlags, files,
     issuer::{self, HostCertificate},
 };
-use mesos_detector::{Detector, internal::DetectorInternal, local_ip_towards};
+use mesos_detector::{Detector, local_ip_towards};
 
 use super::{
     Daemon,

@@ -3,7 +3,7 @@
 use std::{cmp::Ordering, collections::BTreeMap, net::SocketAddr};
 
 use clap::ValueEnum;
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use serde_json::{Value, json};
 
 use crate::commands::{connections::size, lasting, list, text};

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, net::SocketAddr};
 
-use libprocess::internal::TypeStats;
+use libprocess::TypeStats;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

@@ -18,8 +18,7 @@ use futures_util::{
     lock,
 };
 use libprocess::{
-    Node, Reply,
-    internal::backoff,
+    Node, Reply, backoff,
     os::blocking,
     time::{millis, mins, secs},
 };

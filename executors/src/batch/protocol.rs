@@ -14,7 +14,7 @@ use libprocess::codec::{self, CodecError};
 use mesos_protocol::{
     executor::ExecutorInfo,
     ids::TaskId,
-    internal::labels::{BATCH_EXECUTOR, ExecutorLabel},
+    labels::{BATCH_EXECUTOR, ExecutorLabel},
     task::CommandInfo,
     values::Blob,
 };

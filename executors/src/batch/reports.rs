@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use libprocess::{
-    internal::backoff,
+    backoff,
     time::{millis, secs},
 };
 

@@ -12,9 +12,7 @@ use std::{
 
 use futures_util::future::{AbortHandle, Either, abortable, select};
 use libprocess::{os::process::describe_status, prelude::*};
-use mesos_protocol::{
-    internal::labels::TaskLabel, messages::agent_executor::ToAgent, task::CommandInfo, units::display_duration,
-};
+use mesos_protocol::{labels::TaskLabel, messages::agent_executor::ToAgent, task::CommandInfo, units::display_duration};
 use serde::{Deserialize, Serialize};
 
 use super::{

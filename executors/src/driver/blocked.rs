@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use libprocess::{internal::within, prelude::*};
+use libprocess::prelude::*;
 use mesos_protocol::{
     ids::TaskId,
     task::{KillPolicy, TaskInfo},
@@ -52,5 +52,5 @@ impl LiveTasks {
 pub(super) async fn probe(node: Node) -> bool {
     let (reply, has_run) = Reply::pair();
     node.spawn_future(async move { reply.send(()) });
-    within(&node, PROBE_TIMEOUT, has_run).await.is_none()
+    node.within(PROBE_TIMEOUT, has_run).await.is_none()
 }

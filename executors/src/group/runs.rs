@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use libprocess::{
-    internal::backoff,
+    backoff,
     time::{mins, secs},
 };
 use mesos_protocol::status::{TaskState, TaskStatus};

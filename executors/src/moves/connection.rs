@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess::{codec, internal::crypto_provider, time::secs};
+use libprocess::{codec, keys::crypto_provider, time::secs};
 use rustls::{
     ClientConfig, ClientConnection, RootCertStore, ServerConfig, ServerConnection, StreamOwned,
     pki_types::{CertificateDer, PrivatePkcs8KeyDer, ServerName, pem::PemObject},

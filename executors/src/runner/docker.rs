@@ -20,8 +20,7 @@ use std::{
 
 use futures_util::future::{Either, select};
 use libprocess::{
-    Node,
-    internal::backoff,
+    Node, backoff,
     os::{
         blocking,
         process::{Child, Launch, Output, ProcessId, Signal, look_up, signal},

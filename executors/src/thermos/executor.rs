@@ -3,7 +3,7 @@
 use std::{collections::VecDeque, process::ExitStatus, sync::Arc, time::Duration};
 
 use futures_util::future::{AbortHandle, abortable};
-use libprocess::{internal::collections::Collect, os::process::describe_status, prelude::*};
+use libprocess::{collections::Collect, os::process::describe_status, prelude::*};
 use mesos_protocol::{
     container::Secret,
     ids::TaskId,

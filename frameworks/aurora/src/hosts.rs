@@ -2,12 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use libprocess::internal::collections::{Collect, LookupMap};
-use mesos_framework::{
-    internal::{Avoid, StepInternal},
-    prelude::*,
-    replicas::group_of,
-};
+use libprocess::collections::{Collect, LookupMap};
+use mesos_framework::{offers::Avoid, prelude::*, replicas::group_of};
 use serde::{Deserialize, Serialize};
 
 use crate::{

@@ -15,10 +15,9 @@ use std::{
     time::Duration,
 };
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use mesos_driver::access::Workload;
 use mesos_framework::{
-    internal::ReplicasInternal,
     prelude::*,
     replicas::{Order, Policy, Replicas, Target},
     table::Budget,

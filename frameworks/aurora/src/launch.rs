@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use mesos_executors::internal::thermos::{self, Assignment, Description};
+use mesos_executors::thermos::{self, Assignment, Description};
 use mesos_framework::{container, prelude::*, sandbox};
 use mesos_protocol::{
     container::{ContainerInfo, ContainerKind, DiscoveryInfo, DiscoveryPort, DockerNetwork, Visibility},
-    internal::{TaskDraftInternal, labels::group},
+    labels::group,
     resources::Name,
     task::Uri,
     values::Labels,

@@ -5,9 +5,8 @@ use std::{
     time::Duration,
 };
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use mesos_framework::{
-    internal::StepInternal,
     prelude::*,
     replicas::{group_of, index_of},
 };

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use serde::{Deserialize, Serialize};
 
 use crate::{

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use mesos_framework::{
     fetch::Fetched,
     prelude::*,
@@ -74,7 +74,7 @@ impl Framework for Aurora {
             .uses_gpus()
             .runs_replicas()
             .ui("Aurora", ui::MAIN, ui::ASSETS)
-            .needs_locally(mesos_framework::internal::LocalNeeds::Ports);
+            .needs_locally(mesos_framework::LocalNeeds::Ports);
 
     fn load(config: &Config, stored: &Snapshot, step: &mut Step) -> Result<Aurora, LoadError> {
         let mut maintenance = Maintenance::load(stored, step)?;

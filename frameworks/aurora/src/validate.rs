@@ -2,9 +2,9 @@
 
 use std::{collections::BTreeSet, mem::discriminant, sync::Arc};
 
-use libprocess::internal::collections::Collect;
-use mesos_executors::internal::thermos::Description;
-use mesos_framework::internal::check_url;
+use libprocess::collections::Collect;
+use mesos_executors::thermos::Description;
+use mesos_framework::fetch::check_url;
 
 use crate::{launch, model::*, quota::Amounts};
 

@@ -8,7 +8,7 @@ pub(crate) mod workloads;
 
 use mesos_driver::{
     access::{Action, Approver, Caller, SecretName, Workload},
-    internal::Members,
+    json::Members,
 };
 use mesos_framework::{
     plan::{self, Effect},

@@ -8,15 +8,13 @@
 #![warn(clippy::needless_for_each)]
 
 mod api;
-#[allow(missing_docs, reason = "internal")]
-mod commands;
+#[allow(missing_docs, reason = "only this workspace uses it")]
+pub mod commands;
 mod fair_share;
 mod input;
-#[doc(hidden)]
-pub mod internal;
 mod job;
 mod mail;
-mod model;
+pub mod model;
 mod outputs;
 mod progress;
 mod prospects;
@@ -38,11 +36,6 @@ pub const PORT: u16 = 7070;
 /// Starts the scheduler. Calling this, instead of the generic function, compiles its actors with this crate's optimisation
 /// level and not the caller's.
 #[inline(never)]
-pub(crate) fn start(
-    node: Node,
-    masters: String,
-    settings: Settings,
-    config: Config,
-) -> LocalBoxFuture<'static, Result<Pid, Exit>> {
+pub fn start(node: Node, masters: String, settings: Settings, config: Config) -> LocalBoxFuture<'static, Result<Pid, Exit>> {
     Box::pin(async move { mesos_framework::start::<Batch>(&node, &masters, settings, config).await })
 }

@@ -28,10 +28,10 @@ mod views;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use libprocess::{internal::collections::Collect, os::process::Signal};
+use libprocess::{collections::Collect, os::process::Signal};
 use mesos_driver::placement::Constraint;
-pub use mesos_executors::internal::batch::protocol::Upload;
-use mesos_protocol::{internal::uploads, roles::Role};
+pub use mesos_executors::batch::protocol::Upload;
+use mesos_protocol::{roles::Role, uploads};
 use serde::{Deserialize, Serialize};
 
 pub use self::{indexes::Indexes, views::*};

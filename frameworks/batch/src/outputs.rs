@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use libprocess::{Actor, Context, Exit};
-use mesos_executors::internal::batch::{
+use mesos_executors::batch::{
     collected::Listing,
     inputs::{Located, Query, ReadError, Request, Selection, Slice},
     protocol::{self, ToExecutor},

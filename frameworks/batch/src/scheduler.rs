@@ -10,12 +10,9 @@ use std::{
 };
 
 use clap::{Args, value_parser};
-use libprocess::{Context, Exit, Node, Pid, internal::collections::Collect};
-use mesos_driver::{
-    access::{Approver, Caller},
-    internal::Capacity,
-};
-use mesos_executors::internal::batch::protocol::{self, ToScheduler};
+use libprocess::{Context, Exit, Node, Pid, collections::Collect};
+use mesos_driver::access::{Approver, Caller, Capacity};
+use mesos_executors::batch::protocol::{self, ToScheduler};
 use mesos_framework::{
     Handle, Host,
     notify::MailFlags,
@@ -24,7 +21,7 @@ use mesos_framework::{
     table,
     workloads::{Change, WorkloadView},
 };
-use mesos_protocol::{ids::ExecutorId, internal::uploads::Files, units::parse_duration};
+use mesos_protocol::{ids::ExecutorId, units::parse_duration, uploads::Files};
 use serde_json::{Value, json};
 
 use self::{dependencies::Dependencies, retention::Ended};
@@ -248,7 +245,7 @@ impl Batch {
     /// A caller's current rights, or `None` until the masters have sent them.
     pub(crate) fn approver_for(&self, caller: &Caller) -> Option<Approver> {
         match &self.node {
-            Some(node) if mesos_access::internal::awaits_policy(node) => None,
+            Some(node) if mesos_access::security::awaits_policy(node) => None,
             Some(node) => Some(Approver::on(node).for_caller(caller)),
             None => Some(Approver::default()),
         }

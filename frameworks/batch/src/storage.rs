@@ -19,7 +19,7 @@
 
 use std::collections::BTreeMap;
 
-use mesos_driver::internal::Capacity;
+use mesos_driver::access::Capacity;
 pub(crate) use mesos_framework::table::put_or_step_down as put;
 use mesos_framework::{prelude::*, table::Budget};
 use mesos_protocol::values::Blob;
@@ -46,7 +46,7 @@ pub(crate) const MAX_USAGE: &str = "max_usage";
 pub(crate) const SHARE_PREFIX: &str = "share/";
 
 pub(crate) fn references_key(job: JobId) -> String {
-    format!("{}{job}", mesos_protocol::internal::uploads::REFERENCES_PREFIX)
+    format!("{}{job}", mesos_protocol::uploads::REFERENCES_PREFIX)
 }
 
 pub(crate) fn key(kind: &str, job: JobId) -> String {
@@ -119,7 +119,7 @@ fn items(stored: &Snapshot, kind: &str, job: JobId) -> Result<BTreeMap<u32, Blob
 }
 
 fn json_items<T: DeserializeOwned>(stored: &Snapshot, kind: &str, job: JobId) -> Result<BTreeMap<u32, T>, LoadError> {
-    let read = |(number, value): (u32, Blob)| match mesos_driver::internal::exact_from_slice(&value) {
+    let read = |(number, value): (u32, Blob)| match mesos_driver::json::exact_from_slice(&value) {
         Ok(value) => Ok((number, value)),
         Err(error) => Err(LoadError::new(item_key(kind, job, number), error)),
     };

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 use libprocess::http::Request;
 use mesos_driver::{access::Approver, state::Entry};
-use mesos_executors::internal::batch::{
+use mesos_executors::batch::{
     calls,
     protocol::{self, Item, ItemResult, Reply, Report, ToExecutor, ToScheduler},
 };

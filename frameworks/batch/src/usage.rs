@@ -8,8 +8,8 @@ use std::{
     mem::take,
 };
 
-use libprocess::internal::collections::Collect;
-use mesos_executors::internal::batch::protocol::Details;
+use libprocess::collections::Collect;
+use mesos_executors::batch::protocol::Details;
 use mesos_framework::prelude::*;
 use mesos_protocol::values::Blob;
 

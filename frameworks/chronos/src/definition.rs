@@ -272,8 +272,8 @@ impl Definition {
 }
 
 /// The members of a job's definition that have no effect.
-pub(crate) fn unknown_members(document: &Value) -> Vec<mesos_driver::internal::Unknown> {
-    let members = mesos_driver::internal::Members::of(document);
+pub(crate) fn unknown_members(document: &Value) -> Vec<mesos_driver::json::Unknown> {
+    let members = mesos_driver::json::Members::of(document);
     members.read::<Definition>(document);
     members.read::<Counters>(document);
     members.unknown()

@@ -8,7 +8,7 @@ use mesos_framework::{
     prelude::*,
     workloads::{Change, WorkloadView},
 };
-use mesos_protocol::internal::labels::TaskLabel;
+use mesos_protocol::labels::TaskLabel;
 use serde_json::{Value, json};
 
 use crate::{Config, PORT, api, job::Job, jobs::Jobs, notify};

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use libprocess::internal::collections::LookupMap;
+use libprocess::collections::LookupMap;
 use mesos_framework::{Step, table};
 use serde::{Deserialize, Serialize};
 

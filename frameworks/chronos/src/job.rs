@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use mesos_driver::{internal::LocationInternal, placement::Location, prelude::*};
+use mesos_driver::{placement::Location, prelude::*};
 use mesos_framework::{Step, offers::Member, tasks};
 use mesos_protocol::{status::Reason, task::TaskDraft};
 use serde::{Deserialize, Serialize};

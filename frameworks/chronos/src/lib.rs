@@ -12,14 +12,12 @@
 #![warn(clippy::needless_for_each)]
 
 mod api;
-#[allow(missing_docs, reason = "internal")]
-mod commands;
+#[allow(missing_docs, reason = "only this workspace uses it")]
+pub mod commands;
 mod config;
 mod definition;
 mod framework;
 mod history;
-#[doc(hidden)]
-pub mod internal;
 mod job;
 mod jobs;
 mod notify;

@@ -6,7 +6,7 @@ mod tests;
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use mesos_driver::prelude::*;
 use mesos_framework::notify::{self, Delivery, Notifier};
 use mesos_framework::prelude::Role;

@@ -52,7 +52,7 @@ pub(crate) fn load_history(stored: &Snapshot) -> Result<History, LoadError> {
         let Some((Ok(sequence), name)) = rest.split_once('/').map(|(sequence, name)| (sequence.parse(), name)) else {
             return Err(LoadError::new(key, "invalid sequence number"));
         };
-        let entry = mesos_driver::internal::exact_from_slice(value).map_err(|error| LoadError::new(&key, error))?;
+        let entry = mesos_driver::json::exact_from_slice(value).map_err(|error| LoadError::new(&key, error))?;
         history.restore(sequence, name, entry, key.len() + value.len());
     }
     Ok(history)

@@ -156,7 +156,7 @@ async fn copy(
     // It tells the actors of simultaneous copies apart.
     let name = stream.file();
     let start = match flags.lines {
-        Some(count) => mesos_framework::internal::File { node: &cluster.node, agent, path: &path }
+        Some(count) => mesos_framework::sandbox::File { node: &cluster.node, agent, path: &path }
             .start_of_last_lines(count)
             .await
             .map_err(|error| error.to_string())?,

@@ -21,9 +21,8 @@ use std::{
 
 use clap::Args;
 use libprocess::{
-    AskError, Node,
+    AskError, Node, RELAYING_MASTER,
     http::{Reader, Request, Response},
-    internal::{NodeInternal, RELAYING_MASTER},
     os::blocking,
     time::{millis, secs},
 };

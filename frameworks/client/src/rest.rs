@@ -257,7 +257,7 @@ pub fn decode<T: DeserializeOwned>(response: &Response) -> Result<T, Failure> {
         return Err(refusal(response, printable));
     }
     let body = if response.body.is_empty() { b"null" } else { &response.body[..] };
-    mesos_driver::internal::exact_from_slice(body).map_err(unreadable)
+    mesos_driver::json::exact_from_slice(body).map_err(unreadable)
 }
 
 /// The result of [`Rest::call`] for this response.
@@ -317,7 +317,7 @@ fn is_unavailable(response: &Response) -> bool {
 
 /// Gives a type to a reply that `--json` prints as it is.
 pub fn typed<T: DeserializeOwned>(reply: &Value) -> Result<T, Failure> {
-    mesos_driver::internal::exact_from_value(reply).map_err(unreadable)
+    mesos_driver::json::exact_from_value(reply).map_err(unreadable)
 }
 
 fn unreadable(error: mesos_driver::json::Error) -> Failure {

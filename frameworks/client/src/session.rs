@@ -15,7 +15,7 @@ use libprocess::{
     os::blocking,
     time::mins,
 };
-use mesos_http::internal::session;
+use mesos_http::session;
 use mesos_protocol::{container::TtyInfo, ids::ContainerId, task::CommandInfo};
 use mesos_v1::{
     agent::{self, Call, ProcessIo, call, process_io::data},

@@ -8,12 +8,11 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use libprocess::{
-    Actor, AskError, Context, Exit, Node, Pid, Reply,
+    Actor, AskError, Context, Exit, Node, Pid, Reply, backoff,
     http::{Request, Response},
-    internal::backoff,
     time::{millis, secs},
 };
-pub use mesos_framework::internal::{File, LastLines};
+pub use mesos_framework::sandbox::{File, LastLines};
 use mesos_protocol::status::TaskState;
 
 use crate::{output::Print, remote::escaped};
@@ -117,12 +116,7 @@ pub async fn browse(
     agent: SocketAddr,
     path: &str,
 ) -> Result<serde_json::Value, mesos_framework::http::ApiError> {
-    mesos_framework::internal::sandbox_json(
-        node.clone(),
-        agent,
-        Request::get(&format!("/files/browse?path={}", escaped(path))),
-    )
-    .await
+    mesos_framework::sandbox::json(node.clone(), agent, Request::get(&format!("/files/browse?path={}", escaped(path)))).await
 }
 
 impl Actor for Tail {

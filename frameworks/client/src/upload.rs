@@ -14,10 +14,10 @@ use libprocess::{
     os::blocking,
     time::{millis, mins},
 };
-use mesos_framework::internal::upload::{self, BEGIN, Progress, Source, UploadError};
+use mesos_framework::upload::{self, BEGIN, Progress, Source, UploadError};
 use mesos_protocol::{
-    internal::uploads::{self, Files, MAX_FILES, Upload},
     roles::Role,
+    uploads::{self, Files, MAX_FILES, Upload},
 };
 
 pub use self::local::{LocalFile, Times};
@@ -136,7 +136,7 @@ async fn send_to(
         let Some(line) = &mut line else { return };
         match progress {
             Progress::Sent(Upload { name, content, .. }, offset) => {
-                let amount = mesos_fetcher::internal::progress::megabytes(offset, Some(content.size()));
+                let amount = mesos_fetcher::progress::megabytes(offset, Some(content.size()));
                 line.draw(&format!("{} {amount}, uploading {}", bar(offset, content.size()), printable(name)));
             }
             Progress::Replicating => line.draw("waiting for the masters to store the upload"),

@@ -26,7 +26,7 @@ impl<T> Deref for Verbatim<T> {
 impl<'de, T: DeserializeOwned> Deserialize<'de> for Verbatim<T> {
     fn deserialize<D: Deserializer<'de>>(reader: D) -> Result<Self, D::Error> {
         let json = Value::deserialize(reader)?;
-        Ok(Verbatim { typed: mesos_driver::internal::exact_from_value(&json).map_err(D::Error::custom)?, json })
+        Ok(Verbatim { typed: mesos_driver::json::exact_from_value(&json).map_err(D::Error::custom)?, json })
     }
 }
 

@@ -73,7 +73,7 @@ impl Page {
         match response.status {
             404 => Ok(None),
             403 => Ok(Some(Page::default())),
-            _ => mesos_driver::internal::exact_from_value(&json_of(response)?)
+            _ => mesos_driver::json::exact_from_value(&json_of(response)?)
                 .map_err(|error| Failure::new(format!("cannot read the reply to GET {ROUTE}: {error}"))),
         }
     }

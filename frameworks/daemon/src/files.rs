@@ -7,7 +7,7 @@ use std::{
     path::Path,
 };
 
-use libprocess::internal::{Durability, FileAccess};
+use libprocess::os::{Durability, FileAccess};
 
 pub fn write_public(path: &Path, text: &str) -> Result<(), String> {
     write(path, text, FileAccess::Public)
@@ -60,7 +60,7 @@ fn write(path: &Path, text: &str, access: FileAccess) -> Result<(), String> {
     let directory = path.parent().unwrap_or(Path::new("/"));
     create_directory(directory)?;
     // The temporary file's name starts with a dot, so the configuration loader skips it.
-    libprocess::internal::replace_file(&path, text.as_bytes(), access, Durability::Synced)
+    libprocess::os::replace_file(&path, text.as_bytes(), access, Durability::Synced)
         .map_err(|error| cannot_write(&path, &error))
 }
 

@@ -18,7 +18,7 @@ use libprocess::{
     time::secs,
 };
 use mesos_access::security::Security;
-use mesos_detector::{Detector, internal::DetectorInternal, local_ip_towards};
+use mesos_detector::{Detector, local_ip_towards};
 use mesos_node::daemon::Enrolment;
 use mesos_node::login::Options;
 

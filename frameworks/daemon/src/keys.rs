@@ -8,15 +8,9 @@ use std::{
 };
 
 use clap::Args;
-use libprocess::{
-    Builder, Node, Role,
-    http::Credential,
-    identity::JoinToken,
-    internal::{BuilderInternal, ClientPath, ClusterKeyInternal},
-    keys::ClusterKey,
-};
+use libprocess::{Builder, ClientPath, Node, Role, http::Credential, identity::JoinToken, keys::ClusterKey};
 use mesos_access::security::Security;
-use mesos_detector::{Detector, internal::DetectorInternal, local_ip_towards};
+use mesos_detector::{Detector, local_ip_towards};
 use mesos_node::daemon::Enrolment;
 use mesos_node::login::{Context, Login, Options};
 

@@ -9,12 +9,11 @@ use std::{
 
 use clap::Args;
 use libprocess::{
-    Actor, Context, Exit, Node, Role,
+    Actor, Context, Exit, Node, Role, backoff,
     http::{Https, Request},
-    internal::{NodeInternal, backoff},
     time::{hours, millis, mins, secs},
 };
-use mesos_detector::{Detector, internal::DetectorInternal};
+use mesos_detector::Detector;
 use serde_json::json;
 
 use super::{

@@ -12,16 +12,15 @@ use std::{
 };
 
 use libprocess::prelude::*;
-use mesos_access::internal::SecurityInternal;
 use mesos_detector::Detector;
 use tokio::sync::watch;
 
+pub use self::{server::Source, zone::Data};
 use crate::{
     upstream::Upstream,
     watcher::{self, Watcher},
 };
 pub use config::{Config, Flags};
-pub(crate) use server::Source;
 
 /// Starts the server on a node with the operator role, and returns its supervisor. The node serves the HTTP API.
 pub async fn start(node: &Node, config: Config) -> Result<Pid, Exit> {
@@ -47,7 +46,7 @@ pub async fn start(node: &Node, config: Config) -> Result<Pid, Exit> {
 }
 
 /// Serves another system's names below `domain`, and relays other queries to the `resolvers`. It must run on an actor.
-pub(crate) async fn serve(
+pub async fn serve(
     node: Node,
     address: SocketAddr,
     domain: &str,

@@ -32,6 +32,7 @@ use mesos_detector::Detector;
 use serde_json::Value;
 
 use self::certificates::{AcmeFlags, directory::Directory, keeper};
+pub use self::preview::Previewer;
 use crate::{
     located::Located,
     upstream::{Instance, Kind, Upstream},
@@ -181,11 +182,11 @@ impl Config {
         !self.ssl_certs.is_empty() || self.acme.is_enabled()
     }
 
-    pub(crate) fn needs_masters(&self) -> bool {
+    pub fn needs_masters(&self) -> bool {
         self.acme.is_enabled() || !self.frameworks.is_empty()
     }
 
-    pub(crate) fn set_masters(&mut self, masters: &str) {
+    pub fn set_masters(&mut self, masters: &str) {
         self.masters = Some(masters.to_owned());
     }
 
@@ -195,7 +196,7 @@ impl Config {
     }
 
     /// Leaves Marathon out, if the flags name another framework. Returns whether they do.
-    pub(crate) fn drop_default_marathon(&mut self) -> bool {
+    pub fn drop_default_marathon(&mut self) -> bool {
         if !self.frameworks.is_empty() || self.frameworks().any(|kind| kind != Kind::Marathon) {
             self.marathon.clear();
         }

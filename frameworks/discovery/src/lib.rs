@@ -5,8 +5,6 @@
 #![warn(clippy::needless_for_each)]
 
 pub mod dns;
-#[doc(hidden)]
-pub mod internal;
 pub mod lb;
 mod located;
 mod upstream;

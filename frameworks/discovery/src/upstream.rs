@@ -14,10 +14,9 @@ use std::{
 use libprocess::{
     Exit, Node,
     http::{Reader, Request},
-    internal::within,
     time::secs,
 };
-use mesos_access::{Approver, Caller, acl::Action, internal::awaits_policy, policy::Grant};
+use mesos_access::{Approver, Caller, acl::Action, policy::Grant, security::awaits_policy};
 use mesos_detector::Detector;
 use mesos_http_client::Proxy;
 use reqwest::{Client, Url};
@@ -128,7 +127,7 @@ pub(crate) async fn response_within<T>(
     limit: Duration,
     response: impl Future<Output = Result<T, Exit>>,
 ) -> Result<T, Exit> {
-    within(node, limit, response).await.ok_or_else(|| Exit::failed(format!("no response within {limit:?}")))?
+    node.within(limit, response).await.ok_or_else(|| Exit::failed(format!("no response within {limit:?}")))?
 }
 
 impl Upstream {

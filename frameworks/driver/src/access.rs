@@ -5,4 +5,5 @@
 //! [`route_by_role`](crate::leader::Election::route_by_role). Its handler then takes the [`Approver::of`] each request, and
 //! checks every [`Workload`] that it shows or changes.
 
+pub use mesos_access::shares::{Capacity, Slot, Slots, largest_share};
 pub use mesos_access::{Approver, Caller, Denied, Workload, acl::Action, policy::Grant, secrets::SecretName};

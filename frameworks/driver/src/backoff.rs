@@ -23,7 +23,7 @@ impl Backoff {
         if now > self.until.saturating_add(self.max) {
             self.reset();
         }
-        let delay = libprocess::internal::backoff::exponential(self.initial, self.factor, self.failures, self.max);
+        let delay = libprocess::backoff::exponential(self.initial, self.factor, self.failures, self.max);
         self.failures = self.failures.saturating_add(1);
         self.until = now.saturating_add(delay);
         delay

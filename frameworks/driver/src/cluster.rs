@@ -7,11 +7,10 @@ use std::{sync::Arc, time::Duration};
 
 use libprocess::{
     Actor, Context, Exit, Name, Node, Reply,
+    collections::LookupMap,
     http::{Request, Response},
-    internal::collections::LookupMap,
     time::secs,
 };
-use mesos_access::internal::SecurityInternal;
 use mesos_access::security::Security;
 use mesos_detector::Detector;
 use mesos_protocol::ids::{ClusterId, FrameworkId};

@@ -56,7 +56,8 @@ impl Driver {
     }
 
     /// Like [`subscribe`](Driver::subscribe), for a framework that keeps its own id and takes no flags.
-    pub(crate) async fn subscribe_as<A>(subscription: Subscription, ctx: &mut Context<A>) -> Result<Driver, Exit>
+    #[doc(hidden)]
+    pub async fn subscribe_as<A>(subscription: Subscription, ctx: &mut Context<A>) -> Result<Driver, Exit>
     where
         A: Actor,
         A::Message: From<Event>,

@@ -11,7 +11,8 @@ mod reader;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-pub(crate) use self::members::Members;
+#[doc(hidden)]
+pub use self::members::{Members, Unknown, nearest};
 use self::reader::{Mode, Reader};
 
 /// Why a document was refused.
@@ -49,7 +50,8 @@ pub fn parse(bytes: &[u8]) -> Result<Value, Error> {
 }
 
 /// Decodes a file as `parse` does, without its byte-order mark.
-pub(crate) fn text(bytes: &[u8]) -> Result<String, Error> {
+#[doc(hidden)]
+pub fn text(bytes: &[u8]) -> Result<String, Error> {
     let utf16 = |unit: fn([u8; 2]) -> u16| {
         let units: Vec<u16> = bytes.as_chunks().0.iter().copied().map(unit).collect();
         String::from_utf16(&units).map_err(|_| Error::Syntax("malformed UTF-16; save the file as UTF-8".into()))
@@ -72,12 +74,14 @@ pub fn from_value<T: DeserializeOwned>(value: &Value) -> Result<T, Error> {
 
 /// Reads what a program has written, without conversions. Unlike with `serde_json`, `T` is not compiled for a second
 /// deserializer. Members come in the order of their names, and integers have at most 64 bits.
-pub(crate) fn exact_from_slice<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
+#[doc(hidden)]
+pub fn exact_from_slice<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
     exact_from_value(&parse(bytes)?)
 }
 
 /// See [`exact_from_slice`].
-pub(crate) fn exact_from_value<T: DeserializeOwned>(value: &Value) -> Result<T, Error> {
+#[doc(hidden)]
+pub fn exact_from_value<T: DeserializeOwned>(value: &Value) -> Result<T, Error> {
     deserialize(value, Mode::Exact)
 }
 

@@ -9,7 +9,8 @@
 //! `/ping` and `/ready` itself.
 
 mod candidate;
-pub(crate) mod peer;
+#[doc(hidden)]
+pub mod peer;
 mod proxy;
 mod sections;
 
@@ -21,8 +22,7 @@ use libprocess::{
     time::secs,
 };
 use mesos_protocol::{
-    framework::FrameworkInfo, ids::FrameworkId, internal::labels::FrameworkLabel,
-    messages::master_scheduler::FRAMEWORK_REMOVED,
+    framework::FrameworkInfo, ids::FrameworkId, labels::FrameworkLabel, messages::master_scheduler::FRAMEWORK_REMOVED,
 };
 
 use crate::{Event, state::Store};
@@ -63,7 +63,8 @@ impl Leadership {
     }
 
     /// Adds the recorded id to a framework's description. Without one, all leaders of the namespace get the same new id.
-    pub(crate) async fn identify(&self, info: FrameworkInfo) -> Result<FrameworkInfo, Exit> {
+    #[doc(hidden)]
+    pub async fn identify(&self, info: FrameworkInfo) -> Result<FrameworkInfo, Exit> {
         let id = self.framework_id().await?;
         Ok(FrameworkInfo { id, ..info.label(FrameworkLabel::Namespace.key(), self.store.namespace()) })
     }

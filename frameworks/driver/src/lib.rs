@@ -19,15 +19,14 @@
 
 pub mod access;
 mod backoff;
-mod binding;
+#[doc(hidden)]
+pub mod binding;
 mod cluster;
 mod desk;
 mod driver;
 mod event;
 mod flags;
 mod identity;
-#[doc(hidden)]
-pub mod internal;
 pub mod json;
 pub mod leader;
 pub mod logging;
@@ -40,11 +39,18 @@ pub mod state;
 pub mod ui;
 
 pub use backoff::Backoff;
+#[doc(hidden)]
+pub use cluster::read_master_if_served;
+pub use cluster::{call_master, read_master};
 pub use cluster::{current_user, join};
 pub use driver::Driver;
 pub use event::{DeferredUpdate, Event, Update};
 pub use flags::{Flags, masters, same_dashes};
+#[doc(hidden)]
+pub use flags::{Planted, with_both_spellings};
 pub use mesos_protocol::messages::MASTER_PORT;
+#[doc(hidden)]
+pub use program::exit_reason;
 pub use program::{main, run, run_with_teardown_timeout};
 pub use roles::RoleSet;
 

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess::{internal::collections::Collect, time::secs};
+use libprocess::{collections::Collect, time::secs};
 use mesos_protocol::roles::Role;
 
 use crate::Event;

@@ -8,7 +8,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use libprocess::{
     Actor, Address, CapacityNotice, Context, Exit, ExitNotice, Incarnation, Inspection, Name, Outbox, Pid, Relation, Sender,
-    internal::backoff,
+    backoff,
     time::{mins, secs},
 };
 use mesos_detector::Detector;

@@ -14,7 +14,7 @@ mod reconcile;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use libprocess::internal::collections::LookupMap;
+use libprocess::collections::LookupMap;
 use mesos_protocol::{
     constraints::OfferConstraints,
     framework::FrameworkInfo,

@@ -7,11 +7,7 @@ use libprocess::{
 
 /// Serves a page at `/` that runs the module `main`. It can import libprocess' modules and the cluster's `navigation.js`.
 pub fn serve(node: &Node, main: &'static str, assets: &[Asset]) {
-    let shared = [
-        mesos_protocol::internal::UI_NAVIGATION,
-        mesos_protocol::internal::UI_FAILOVER,
-        mesos_protocol::internal::UI_TASK_NODES,
-    ];
+    let shared = [mesos_protocol::ui::NAVIGATION, mesos_protocol::ui::FAILOVER, mesos_protocol::ui::TASK_NODES];
     Ui::new(main, assets.iter().copied().chain(shared)).peers(masters).serve(node);
 }
 

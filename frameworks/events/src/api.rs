@@ -14,7 +14,10 @@ use libprocess::{
     prelude::*,
     router::Routing,
 };
-use mesos_access::{Caller, internal::awaits_policy, security::Security};
+use mesos_access::{
+    Caller,
+    security::{Security, awaits_policy},
+};
 
 use self::{calls::Service, handler::Handler};
 use crate::{Error, keys::Keys, membership, messages::ToBackend, protocol::ROUTE};

@@ -15,7 +15,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess::{Phase, internal::collections::Collect, membership::Seed, prelude::*};
+use libprocess::{Phase, collections::Collect, membership::Seed, prelude::*};
 use serde_json::json;
 use tokio::sync::Semaphore;
 

@@ -11,7 +11,7 @@ use std::{
 
 use async_trait::async_trait;
 use libprocess::{
-    internal::collections::Collect,
+    collections::Collect,
     time::{millis, secs},
 };
 use mesos_protocol::values::Blob;

@@ -16,14 +16,15 @@
 
 #![warn(clippy::needless_for_each)]
 
-mod api;
-mod backend;
-pub mod client;
-#[allow(missing_docs, reason = "internal")]
-mod commands;
-mod cookie;
 #[doc(hidden)]
-pub mod internal;
+pub mod api;
+#[doc(hidden)]
+pub mod backend;
+pub mod client;
+#[allow(missing_docs, reason = "only this workspace uses it")]
+#[doc(hidden)]
+pub mod commands;
+mod cookie;
 mod kafka;
 mod keys;
 mod log;

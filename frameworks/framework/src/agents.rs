@@ -8,10 +8,9 @@ use std::{
 
 use libprocess::{
     Exit,
-    internal::collections::LookupMap,
+    collections::LookupMap,
     time::{millis, secs},
 };
-use mesos_driver::internal::LocationInternal;
 use mesos_driver::placement::{Available, Location};
 use mesos_protocol::{
     ids::AgentId,

@@ -48,7 +48,7 @@ async fn read_pages(node: &Node, regions: &str) -> Result<Vec<Agent>, Exit> {
     loop {
         let after = agents.last().map_or("", |agent| agent.id.as_str());
         let path = format!("/master/capacity?regions={regions}&after={}", escape(after));
-        let mut page: Vec<Agent> = mesos_driver::internal::read_master(node, &path, secs(10)).await?;
+        let mut page: Vec<Agent> = mesos_driver::read_master(node, &path, secs(10)).await?;
         if page.is_empty() {
             return Ok(agents);
         }

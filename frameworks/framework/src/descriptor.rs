@@ -1,7 +1,7 @@
 //! What the library, the command line and the web UI know about a framework.
 
 use libprocess::ui::Asset;
-use mesos_protocol::{framework::FrameworkInfo, internal::labels::FrameworkLabel};
+use mesos_protocol::{framework::FrameworkInfo, labels::FrameworkLabel};
 
 /// A framework's name, port, routes and UI section.
 #[derive(Clone, Copy, Debug)]
@@ -32,7 +32,7 @@ pub struct Descriptor {
 
 /// What a built-in framework needs from `mesos local`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "internal")]
+#[allow(missing_docs, reason = "only this workspace uses it")]
 pub enum LocalNeeds {
     Nothing,
     /// A port range for each agent.
@@ -142,7 +142,8 @@ impl Descriptor {
 
     /// Adds the labels by which the command line and the web UI recognise the framework. They also make the master mark
     /// offers from other regions, so the framework can take those.
-    pub(crate) fn announce(&self, info: FrameworkInfo) -> FrameworkInfo {
+    #[doc(hidden)]
+    pub fn announce(&self, info: FrameworkInfo) -> FrameworkInfo {
         let info = info.capability(mesos_protocol::framework::FrameworkCapability::RegionAware);
         let info = info.label(FrameworkLabel::MarksDefaultMem.key(), "true");
         info.label(FrameworkLabel::Kind.key(), self.name).label(FrameworkLabel::Title.key(), crate::ui::title(self))

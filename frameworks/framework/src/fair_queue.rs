@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use libprocess::internal::collections::LookupMap;
+use libprocess::collections::LookupMap;
 
 pub(crate) struct FairQueue<T> {
     by_team: LookupMap<String, VecDeque<T>>,

@@ -45,15 +45,17 @@ use std::{
 };
 
 use futures_util::{StreamExt, TryStreamExt};
-use libprocess::internal::collections::LookupMap;
-use mesos_driver::internal::{Slot, Slots};
+use libprocess::collections::LookupMap;
+use mesos_driver::access::{Slot, Slots};
 use mesos_http_client::Proxy;
 use mesos_protocol::roles::Role;
 use reqwest::{Client, ClientBuilder, Method, Url, redirect::Policy};
 use serde_json::Value;
 
-pub(crate) use self::opened::Opened;
-pub(crate) use self::service::Service;
+pub use self::{
+    opened::Opened,
+    service::{MutualTls, Service},
+};
 use crate::fair_queue::FairQueue;
 
 /// The requests that one leader has in progress. Others wait.
@@ -173,7 +175,7 @@ impl FetchError {
 }
 
 /// Checks that `text` is an `http://` or `https://` URL.
-pub(crate) fn check_url(text: &str) -> Result<String, FetchError> {
+pub fn check_url(text: &str) -> Result<String, FetchError> {
     match Url::parse(text) {
         Ok(url) if matches!(url.scheme(), "http" | "https") => Ok(text.to_owned()),
         _ => Err(FetchError::Invalid { cause: "expected an http:// or https:// URL".to_owned() }),
@@ -214,7 +216,7 @@ impl Fetch {
     }
 
     /// Like [`execute`](Self::execute), but leaves the body to the caller.
-    pub(crate) async fn open(mut self) -> Result<Opened, FetchError> {
+    pub async fn open(mut self) -> Result<Opened, FetchError> {
         match self.service.take() {
             Some(service) => service.open(self).await,
             None => self.open_with(&client(self.is_insecure, self.is_http2)?).await,
@@ -252,7 +254,8 @@ fn client(is_insecure: bool, is_http2: bool) -> Result<Client, FetchError> {
 }
 
 /// The message of an error's innermost source.
-pub(crate) fn root_cause(error: impl std::error::Error) -> String {
+#[doc(hidden)]
+pub fn root_cause(error: impl std::error::Error) -> String {
     let mut cause: &dyn std::error::Error = &error;
     while let Some(source) = cause.source() {
         cause = source;
@@ -322,7 +325,7 @@ mod tests {
     fn fetch_from(rest: &'static str, configure: fn(&mut Fetch)) -> Result<String, String> {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let mut fetch = Fetch::new("GET", format!("http://{}/", listener.local_addr().unwrap()));
-        fetch.timeout = libprocess::internal::HANG_TIMEOUT;
+        fetch.timeout = libprocess::testing::HANG_TIMEOUT;
         configure(&mut fetch);
         let server = std::thread::spawn(move || {
             let (mut socket, _) = listener.accept().unwrap();

@@ -140,12 +140,9 @@ impl<T: Serialize + DeserializeOwned> History<T> {
     }
 
     /// Like [`load`](Self::load), for the types of [`Snapshot::models`].
-    pub(crate) fn load_models(
-        stored: &Snapshot,
-        prefix: &'static str,
-        retention: Retention,
-    ) -> Result<History<T>, LoadError> {
-        History::load_with(stored, prefix, retention, mesos_driver::internal::exact_from_slice)
+    #[doc(hidden)]
+    pub fn load_models(stored: &Snapshot, prefix: &'static str, retention: Retention) -> Result<History<T>, LoadError> {
+        History::load_with(stored, prefix, retention, mesos_driver::json::exact_from_slice)
     }
 
     fn load_with<E: ToString>(

@@ -6,21 +6,15 @@ mod handle;
 
 use std::{any::Any, collections::BTreeSet, fmt, mem::take, time::Duration};
 
-use libprocess::{
-    Node, Relation,
-    http::Response,
-    internal::{Variant, VariantNames, within},
-    time::mins,
-};
-use mesos_access::{internal::SecurityInternal, security::Security};
+use libprocess::{Node, Relation, Variant, VariantNames, http::Response, time::mins};
+use mesos_access::security::Security;
 use mesos_driver::{
     Flags,
-    access::Approver,
-    internal::{LeadershipInternal, Slot, Slots},
+    access::{Approver, Slot, Slots},
     leader::{Election, HttpCall, Leadership},
     prelude::*,
 };
-use mesos_protocol::{framework::FrameworkCapability, internal::uploads::Files, task::KillPolicy};
+use mesos_protocol::{framework::FrameworkCapability, task::KillPolicy, uploads::Files};
 use serde_json::{Value, json};
 
 use self::handle::Change;
@@ -182,7 +176,7 @@ impl<F: Framework> Actor for Host<F> {
         let stored = Snapshot::from_iter(leadership.store().list("").await?);
         let loaded = Instance::<F>::load(settings, &config, &stored, ctx.clock().since_epoch(), ctx.random().bits());
         let mut instance = loaded.map_err(Exit::failed)?;
-        let started = within(&node, START_TIMEOUT, instance.framework.start_actors(ctx)).await;
+        let started = node.within(START_TIMEOUT, instance.framework.start_actors(ctx)).await;
         let Some(started) = started else {
             tracing::error!(
                 "start_actors has not returned for two minutes; move slow work, and any Handle::apply, out of the actors' start"

@@ -49,7 +49,9 @@ use mesos_protocol::{ids::FrameworkId, roles::Role};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-pub(crate) use self::overview::Overview;
+#[doc(hidden)]
+pub use self::overview::Overview;
+pub use self::redaction::redact_json;
 pub use self::redaction::redact_response;
 use crate::{Descriptor, Step, tasks::Task};
 

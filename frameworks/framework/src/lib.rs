@@ -31,10 +31,11 @@
 #![warn(clippy::needless_for_each)]
 
 mod agents;
-#[allow(missing_docs, reason = "internal")]
-mod capacity;
+#[allow(missing_docs, reason = "only this workspace uses it")]
+pub mod capacity;
 pub mod container;
-mod daemon;
+#[doc(hidden)]
+pub mod daemon;
 mod descriptor;
 mod fair_queue;
 pub mod fetch;
@@ -43,9 +44,7 @@ pub mod history;
 mod host;
 pub mod http;
 mod instance;
-#[doc(hidden)]
-pub mod internal;
-mod maintenance;
+pub mod maintenance;
 mod messages;
 pub mod notify;
 pub mod offers;
@@ -62,8 +61,8 @@ pub mod testing;
 mod timers;
 pub mod typed;
 mod ui;
-#[allow(missing_docs, reason = "internal")]
-mod upload;
+#[allow(missing_docs, reason = "only this workspace uses it")]
+pub mod upload;
 pub mod volumes;
 pub mod workloads;
 
@@ -71,11 +70,15 @@ pub mod workloads;
 pub use capacity::Agent as ListedAgent;
 pub use daemon::main;
 pub use descriptor::Descriptor;
+#[doc(hidden)]
+pub use descriptor::LocalNeeds;
 pub use framework::Framework;
 pub use host::{Handle, Host, start};
 pub use messages::Origin;
 pub use settings::Settings;
 pub use step::Step;
+#[doc(hidden)]
+pub use ui::SHARED_ASSETS;
 pub(crate) use workloads::listing::list_workloads;
 
 /// The types that most frameworks use.

@@ -1,7 +1,11 @@
 //! The senders of typed messages to a framework. See [`Handle::serve`](crate::Handle::serve).
 
 use libprocess::{Node, Pid, Role, Sender};
-use mesos_access::{Approver, Caller, acl::Action, internal::awaits_policy, security::Security};
+use mesos_access::{
+    Approver, Caller,
+    acl::Action,
+    security::{Security, awaits_policy},
+};
 use mesos_protocol::ids::{AgentId, ExecutorId};
 
 use crate::Descriptor;

@@ -36,7 +36,7 @@ use lettre::message::Mailbox;
 use libprocess::{Node, os::blocking};
 use mesos_driver::{
     Backoff,
-    internal::{Slot, Slots},
+    access::{Slot, Slots},
     prelude::*,
 };
 

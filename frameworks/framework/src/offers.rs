@@ -73,8 +73,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess::internal::collections::Collect;
-use mesos_driver::internal::LocationInternal;
+use libprocess::collections::Collect;
 use mesos_driver::placement::{Constraint, Location, Needs, Placed};
 use mesos_protocol::{
     executor::ExecutorInfo,
@@ -85,9 +84,9 @@ use mesos_protocol::{
 };
 use serde::{Deserialize, Serialize};
 
+pub use self::avoided::Avoid;
 pub use self::group::TaskGroup;
 pub use self::pool::AgentOffers;
-pub(crate) use self::subscription::{RoleChange, Subscription};
 pub use self::{
     forecast::{Forecast, Prospect},
     order::Precedence,
@@ -99,6 +98,11 @@ pub(crate) use self::{
     queue::{Queue, Waiting},
     spread::Spread,
     subscription::update_roles,
+};
+#[doc(hidden)]
+pub use self::{
+    recent::RecentOffers,
+    subscription::{RoleChange, Subscription, Work},
 };
 
 /// Tasks that wait for resources.
@@ -237,12 +241,12 @@ impl Demand {
     }
 
     /// Constraints that apply only to agents that have their field. They must not count tasks, as `UNIQUE` does.
-    pub(crate) fn lenient_constraints(self, constraints: impl IntoIterator<Item = Constraint>) -> Demand {
+    pub fn lenient_constraints(self, constraints: impl IntoIterator<Item = Constraint>) -> Demand {
         Demand { lenient_constraints: constraints.into_iter().collect(), ..self }
     }
 
     /// Lets the demands that give this `name` launch at most `limit` tasks on one offer. The rest of it is offered again.
-    pub(crate) fn max_per_offer(self, name: &str, limit: u32) -> Demand {
+    pub fn max_per_offer(self, name: &str, limit: u32) -> Demand {
         Demand { per_offer: Some((name.to_owned(), limit)), ..self }
     }
 
@@ -330,7 +334,7 @@ impl Demand {
     }
 
     /// Whether its constraints allow a first task at this location.
-    pub(crate) fn allows(&self, location: &Location) -> bool {
+    pub fn allows(&self, location: &Location) -> bool {
         self.violated_at(location, &Placed::default()).is_none()
     }
 

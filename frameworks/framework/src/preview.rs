@@ -30,7 +30,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use similar::TextDiff;
 
-pub(crate) use self::instances::{Instance, Size};
+pub use self::instances::{Instance, InstanceEffect, Size};
 use crate::{
     offers::Demand,
     plan::{Effect, Plan},

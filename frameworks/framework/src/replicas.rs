@@ -170,6 +170,11 @@ use self::{
     replica::VolumeFate,
     rollout::{Record, Rollout},
 };
+pub use self::{
+    found::{ActiveTasks, Found},
+    homes::OtherPorts,
+    stand_in::{Dismissal, Principal},
+};
 use crate::{
     Step,
     table::{LoadError, Snapshot},
@@ -302,7 +307,7 @@ impl Replicas {
     }
 
     /// What the records of the replicas and of their tasks count towards the store's capacity.
-    pub(crate) fn stored_size(&self, step: &Step) -> usize {
+    pub fn stored_size(&self, step: &Step) -> usize {
         let tasks = self.replicas.values().flat_map(Replica::runs).map(|run| format!("{}{}", tasks::KEY_PREFIX, run.task));
         let own = [PREFIX, ROLLOUT_PREFIX].map(|prefix| format!("{prefix}{}", self.group));
         tasks.chain(own).map(|key| step.stored_size(&key)).sum()

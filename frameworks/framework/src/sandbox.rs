@@ -13,6 +13,7 @@ use mesos_protocol::task::{CommandInfo, SERVICE_OUTPUT_VARIABLE};
 use serde_json::Value;
 
 pub use self::tail::directory;
+pub use self::tail::{Excerpt, File, LastLines};
 use crate::http::ApiError;
 
 /// Makes the agent rotate a command's `stdout` and `stderr` like those of a service. It is for a long-running task that the
@@ -42,13 +43,13 @@ async fn read_raw(node: &Node, agent: SocketAddr, path: &str, offset: u64, lengt
 }
 
 /// Sends a request whose response is JSON.
-pub(crate) async fn json(node: Node, agent: SocketAddr, request: Request) -> Result<Value, ApiError> {
+pub async fn json(node: Node, agent: SocketAddr, request: Request) -> Result<Value, ApiError> {
     let response = check(agent, node.fetch(agent, request, secs(10)).await)?;
     serde_json::from_slice(&response.body).map_err(|error| ApiError::new(502, format!("the agent sent no JSON: {error}")))
 }
 
 /// Sends a request whose response may be streamed.
-pub(crate) async fn stream(node: Node, agent: SocketAddr, request: Request) -> Result<Response, ApiError> {
+pub async fn stream(node: Node, agent: SocketAddr, request: Request) -> Result<Response, ApiError> {
     check(agent, node.fetch_stream(agent, request, secs(10)).await)
 }
 

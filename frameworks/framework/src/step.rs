@@ -7,10 +7,13 @@ use std::{
 };
 
 use libprocess::{
-    internal::collections::{Collect, LookupMap},
+    collections::{Collect, LookupMap},
     time::mins,
 };
-use mesos_driver::{access::Approver, internal::Capacity, state::Write};
+use mesos_driver::{
+    access::{Approver, Capacity},
+    state::Write,
+};
 use mesos_protocol::{
     ids::{AgentId, ExecutorId, FrameworkId, TaskId},
     messages::state::MAX_NAMESPACE_BYTES,
@@ -324,7 +327,7 @@ impl Step {
     }
 
     /// Like [`kill`](Self::kill), with this grace period. If the library has to repeat the kill, it uses the task's own.
-    pub(crate) fn kill_within(&mut self, id: &TaskId, grace: Duration) {
+    pub fn kill_within(&mut self, id: &TaskId, grace: Duration) {
         if let Some(task) = self.tasks.get(id) {
             self.record(Task { is_killing: true, ..task.clone() });
             self.effects.push(Effect::KillWithin(id.clone(), grace));
@@ -332,20 +335,20 @@ impl Step {
     }
 
     /// Makes [`kill`](Self::kill) only mark a task, so that the framework can first take it out of a load balancer.
-    pub(crate) fn hold_kill(&mut self, id: &TaskId) {
+    pub fn hold_kill(&mut self, id: &TaskId) {
         if let Some(task) = self.tasks.get(id).filter(|task| !task.is_kill_held) {
             self.record(Task { is_kill_held: true, ..task.clone() });
         }
     }
 
     /// [Holds](Self::hold_kill) a kill that was requested since the last commit.
-    pub(crate) fn hold_new_kill(&mut self, id: &TaskId) {
+    pub fn hold_new_kill(&mut self, id: &TaskId) {
         self.effects.retain(|effect| !matches!(effect, Effect::Kill(killed) if killed == id));
         self.hold_kill(id);
     }
 
     /// Ends a [hold](Self::hold_kill), and kills the task if it is marked.
-    pub(crate) fn release_kill(&mut self, id: &TaskId) {
+    pub fn release_kill(&mut self, id: &TaskId) {
         let Some(task) = self.tasks.get(id).filter(|task| task.is_kill_held).cloned() else { return };
         if task.is_killing {
             self.effects.push(Effect::Kill(id.clone()));
@@ -377,7 +380,7 @@ impl Step {
     }
 
     /// Asks the master for a task's state, which arrives as a status update.
-    pub(crate) fn reconcile(&mut self, id: &TaskId) {
+    pub fn reconcile(&mut self, id: &TaskId) {
         if let Some(task) = self.task(id) {
             self.effects.push(Effect::Reconcile(id.clone(), task.agent.clone()));
         }

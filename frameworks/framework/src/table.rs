@@ -41,7 +41,8 @@
 //! assert_eq!(harness.framework().commands.rows()["hello"], "echo hello");
 //! ```
 
-pub(crate) mod batches;
+#[doc(hidden)]
+pub mod batches;
 mod budget;
 mod encoding;
 #[cfg(test)]
@@ -49,7 +50,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use mesos_driver::state::{Entry, Write};
 use mesos_protocol::values::Blob;
 use serde::{Serialize, de::DeserializeOwned};
@@ -115,13 +116,13 @@ impl Snapshot {
     pub fn model<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>, LoadError> {
         self.0
             .get(key)
-            .map(|value| mesos_driver::internal::exact_from_slice(value).map_err(|error| LoadError::new(key, error)))
+            .map(|value| mesos_driver::json::exact_from_slice(value).map_err(|error| LoadError::new(key, error)))
             .transpose()
     }
 
     /// Like [`list`](Self::list), for the types of [`model`](Self::model).
     pub fn models<T: DeserializeOwned>(&self, prefix: &str) -> Result<BTreeMap<String, T>, LoadError> {
-        self.list_with(prefix, mesos_driver::internal::exact_from_slice)
+        self.list_with(prefix, mesos_driver::json::exact_from_slice)
     }
 
     fn list_with<T, E: ToString>(
@@ -144,7 +145,8 @@ impl Snapshot {
 }
 
 /// Refuses state that a later release wrote. `format` was read from `key`.
-pub(crate) fn check_format(key: &str, format: u32, supported: u32) -> Result<(), LoadError> {
+#[doc(hidden)]
+pub fn check_format(key: &str, format: u32, supported: u32) -> Result<(), LoadError> {
     if format > supported {
         return Err(LoadError::new(key, format!("the state has format {format}, but this release reads {supported}")));
     }
@@ -181,12 +183,9 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     }
 
     /// Like [`load`](Self::load), through [`Snapshot::models`].
-    pub(crate) fn load_models(stored: &Snapshot, prefix: &'static str) -> Result<Table<T>, LoadError> {
-        Ok(Table {
-            prefix,
-            rows: stored.models(prefix)?,
-            read: |bytes| Ok(mesos_driver::internal::exact_from_slice(bytes)?),
-        })
+    #[doc(hidden)]
+    pub fn load_models(stored: &Snapshot, prefix: &'static str) -> Result<Table<T>, LoadError> {
+        Ok(Table { prefix, rows: stored.models(prefix)?, read: |bytes| Ok(mesos_driver::json::exact_from_slice(bytes)?) })
     }
 
     /// All rows.

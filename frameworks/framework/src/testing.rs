@@ -33,7 +33,6 @@ use libprocess::{
     http::{Request, Response},
     time::secs,
 };
-use mesos_access::internal::ApproverInternal;
 use mesos_driver::{access::Approver, state::Write};
 use mesos_node::{results, values::Encoded};
 use mesos_protocol::{
@@ -198,7 +197,8 @@ impl<F: Framework> Harness<F> {
     /// Sends the requests for 0, 1, … until one is refused, to test a limit. Returns its number and the body of the refusal.
     ///
     /// The caller is the user `member`, who belongs to the role with that name and may run tasks as `www`.
-    pub(crate) fn post_until_refused(&mut self, member: &str, mut request: impl FnMut(usize) -> Request) -> (usize, String) {
+    #[doc(hidden)]
+    pub fn post_until_refused(&mut self, member: &str, mut request: impl FnMut(usize) -> Request) -> (usize, String) {
         let approver = Approver::of_member(member);
         let responses = (0..).map(|number| (number, self.request(&request(number), &approver)));
         let (number, refusal) = { responses }.find(|(_, response)| !response.is_success()).expect("the numbers never end");
@@ -206,7 +206,8 @@ impl<F: Framework> Harness<F> {
     }
 
     /// Uses up so many bytes of the stored state, to test a limit.
-    pub(crate) fn fill(&mut self, bytes: usize) {
+    #[doc(hidden)]
+    pub fn fill(&mut self, bytes: usize) {
         self.apply(|_, step| step.write_record(Write::put("filler", vec![0; bytes])));
     }
 

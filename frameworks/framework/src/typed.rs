@@ -88,6 +88,8 @@ use mesos_driver::placement::Needs;
 
 pub(crate) use self::requests::{Attempt, Requests};
 pub use self::{assignment::Assignment, types::TaskTypes};
+#[doc(hidden)]
+pub use self::{program::simulated_command, runner::run as run_typed_tasks};
 use crate::offers::Demand;
 
 /// An actor that runs as a Mesos task. List it in [`Framework::task_types`](crate::Framework::task_types).

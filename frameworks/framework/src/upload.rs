@@ -14,8 +14,8 @@ use libprocess::{
     time::{mins, secs},
 };
 use mesos_protocol::{
-    internal::uploads::{Begun, CHUNK_BYTES, Content, Files, MAX_FILE_BYTES, Received, Upload},
     roles::Role,
+    uploads::{Begun, CHUNK_BYTES, Content, Files, MAX_FILE_BYTES, Received, Upload},
 };
 use ring::digest::{Context, SHA256};
 use serde::de::DeserializeOwned;

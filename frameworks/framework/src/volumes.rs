@@ -40,7 +40,8 @@
 //! ```
 
 mod claims;
-pub(crate) mod inventory;
+#[doc(hidden)]
+pub mod inventory;
 mod lost;
 mod ownership;
 pub mod requests;

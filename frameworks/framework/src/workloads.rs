@@ -25,6 +25,9 @@ use mesos_protocol::ids::{AgentId, TaskId};
 use serde::{Deserialize, Serialize};
 
 pub use self::change::Change;
+#[doc(hidden)]
+pub use self::listing::list_workloads;
+pub use self::routes::{ROUTE_REASON, RouteReports};
 use crate::{preview::Rollout, tasks::Task};
 
 /// For how long work that has failed, and will not run again, needs attention.

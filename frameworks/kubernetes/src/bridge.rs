@@ -5,9 +5,8 @@ use std::{collections::BTreeMap, net::SocketAddr};
 use libprocess::{Context, Exit, Node};
 use mesos_driver::access::{Action, Workload};
 use mesos_framework::{
-    Handle, Host,
+    Handle, Host, capacity,
     fetch::Fetched,
-    internal::capacity,
     offers::TaskGroup,
     prelude::*,
     replicas::Home,
@@ -60,7 +59,7 @@ impl Framework for Kubernetes {
             .uses_volumes()
             .authorises_requests()
             .orders_writes()
-            .needs_locally(mesos_framework::internal::LocalNeeds::OtherSystem)
+            .needs_locally(mesos_framework::LocalNeeds::OtherSystem)
             .without_authors();
 
     fn prepare(config: &mut Config) -> Result<(), String> {

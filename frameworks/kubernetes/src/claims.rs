@@ -9,11 +9,8 @@ mod provision;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use libprocess::internal::collections::{Collect, LookupMap};
-use mesos_framework::{
-    internal::{DemandInternal, StepInternal, capacity::Agent},
-    prelude::*,
-};
+use libprocess::collections::{Collect, LookupMap};
+use mesos_framework::{capacity::Agent, prelude::*};
 use serde::Deserialize;
 use serde_json::Value;
 

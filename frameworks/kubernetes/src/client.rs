@@ -2,10 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use mesos_framework::{
-    fetch::{Fetch, Fetched},
-    internal::Service,
-};
+use mesos_framework::fetch::{Fetch, Fetched, Service};
 use serde_json::{Value, json};
 
 use crate::{launch::Reference, model::Pod, status::Problem};

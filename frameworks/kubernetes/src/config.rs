@@ -11,7 +11,7 @@ use std::{
 use clap::Args;
 use ipnet::Ipv4Net;
 use mesos_daemon::secrets;
-use mesos_framework::internal::{MutualTls, Service, check_url};
+use mesos_framework::fetch::{MutualTls, Service, check_url};
 use mesos_protocol::units::parse_duration;
 
 use crate::{kubelet, namespaces::Mapping};
@@ -82,7 +82,7 @@ pub(crate) fn parse_server(text: &str) -> Result<Server, &'static str> {
 
 impl Config {
     /// For simulated tests: the default flags, with an API server in memory and without a kubelet port.
-    pub(crate) fn simulated(service: Arc<dyn Service>) -> Config {
+    pub fn simulated(service: Arc<dyn Service>) -> Config {
         Config { service: Some(service), ..mesos_protocol::flags::unsaid() }
     }
 

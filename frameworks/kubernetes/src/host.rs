@@ -14,7 +14,7 @@ use std::{
 use clap::Args;
 use ipnet::Ipv4Net;
 use libprocess::{Actor, Context, Exit, Node, Pid, time::secs};
-use mesos_discovery::internal::{Data, Source};
+use mesos_discovery::dns::{Data, Source};
 use serde_json::json;
 
 use self::{names::Names, peers::Peers};
@@ -115,7 +115,7 @@ impl Host {
         let mut resolvers = Vec::from_iter(self.flags.resolvers.iter().map(|ip| SocketAddr::new(*ip, DNS_PORT)));
         // The host itself may use this server.
         resolvers.retain(|resolver| *resolver != address);
-        mesos_discovery::internal::serve(self.node.clone(), address, DOMAIN, &resolvers, Arc::new(self)).await
+        mesos_discovery::dns::serve(self.node.clone(), address, DOMAIN, &resolvers, Arc::new(self)).await
     }
 
     /// Applies the changes of each second together.

@@ -57,7 +57,7 @@ enum Reply<'a> {
 
 /// Both arguments are PEM.
 pub(crate) fn tls(authority: &[u8], identity: &[u8]) -> Result<ServerConfig, String> {
-    let provider = Arc::new(libprocess::internal::crypto_provider());
+    let provider = Arc::new(libprocess::keys::crypto_provider());
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(CertificateDer::pem_slice_iter(authority).flatten());
     let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone()).build();

@@ -10,13 +10,13 @@ mod volumes;
 
 use std::{collections::BTreeMap, time::Duration};
 
-use mesos_executors::internal::lifecycle::{self, Lifecycle, Report, Restart};
-use mesos_framework::{container::with_image, internal::capacity::Agent, offers::TaskGroup, prelude::*};
+use mesos_executors::lifecycle::{self, Lifecycle, Report, Restart};
+use mesos_framework::{capacity::Agent, container::with_image, offers::TaskGroup, prelude::*};
 use mesos_protocol::{
     container::{ContainerInfo, ContainerKind, IpcMode, LinuxInfo, NetworkInfo, PortMapping, TtyInfo, Volume},
     executor::ExecutorInfo,
     ids::ExecutorId,
-    internal::labels::{COOPERATIVE, TaskLabel, group},
+    labels::{COOPERATIVE, TaskLabel, group},
     resources::{Name, ResourceLimits},
     values::{Labels, Scalar},
 };

@@ -18,12 +18,10 @@ mod bridge;
 mod claims;
 mod client;
 mod cluster;
-#[allow(missing_docs, reason = "internal")]
-mod commands;
+#[allow(missing_docs, reason = "only this workspace uses it")]
+pub mod commands;
 mod config;
 mod host;
-#[doc(hidden)]
-pub mod internal;
 mod kubelet;
 mod launch;
 mod mappings;

@@ -1,6 +1,6 @@
 //! Combines the namespaces of `--pod_namespaces` with those that administrators map while the bridge runs.
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use mesos_framework::prelude::*;
 use serde::Deserialize;
 use serde_json::json;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use mesos_executors::internal::lifecycle::Restart;
+use mesos_executors::lifecycle::Restart;
 use serde::Deserialize;
 use serde_json::Value;
 

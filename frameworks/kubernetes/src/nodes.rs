@@ -6,12 +6,8 @@ use std::{
     time::Duration,
 };
 
-use libprocess::internal::collections::Collect;
-use mesos_framework::{
-    internal::{capacity::Agent, maintenance::Phase},
-    prelude::*,
-    table::Budget,
-};
+use libprocess::collections::Collect;
+use mesos_framework::{capacity::Agent, maintenance::Phase, prelude::*, table::Budget};
 use mesos_protocol::resources::Name;
 use serde_json::{Value, json};
 

@@ -6,12 +6,8 @@ pub(crate) mod workloads;
 use std::{collections::BTreeSet, time::Duration};
 
 use mesos_driver::Backoff;
-use mesos_executors::internal::lifecycle::Report;
-use mesos_framework::{
-    internal::{StepInternal, capacity::Agent},
-    offers::TaskGroup,
-    prelude::*,
-};
+use mesos_executors::lifecycle::Report;
+use mesos_framework::{capacity::Agent, offers::TaskGroup, prelude::*};
 use serde_json::Value;
 
 use crate::{

@@ -11,7 +11,7 @@
 
 use std::{net::SocketAddr, time::Duration};
 
-use mesos_executors::internal::lifecycle::{End, Report};
+use mesos_executors::lifecycle::{End, Report};
 use mesos_framework::prelude::*;
 use mesos_protocol::{checks::CheckStatus, ids::ExecutorId};
 use serde::{Deserialize, Serialize};

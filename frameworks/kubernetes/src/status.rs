@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mesos_executors::internal::lifecycle::Run;
+use mesos_executors::lifecycle::Run;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

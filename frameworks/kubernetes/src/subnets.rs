@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use mesos_framework::prelude::*;
 
 /// The annotation of a Node that has its subnet.

@@ -242,7 +242,7 @@ fn state_of_format_1_loads() {
 
 #[test]
 fn pod_is_listed_while_it_waits_runs_and_fails() {
-    use mesos_executors::internal::lifecycle::Run;
+    use mesos_executors::lifecycle::Run;
 
     let mut rig = Rig::new();
     let shown = |rig: &mut Rig| rig.0.call("GET", "/framework/list?name=web", Value::Null).1["rows"][0].take();

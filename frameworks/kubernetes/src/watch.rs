@@ -8,7 +8,6 @@ use std::collections::BTreeSet;
 use futures_util::StreamExt;
 use libprocess::{Exit, Node, time::secs};
 use mesos_driver::Backoff;
-use mesos_framework::internal::FetchInternal;
 use serde_json::Value;
 
 use crate::client::{self, Client, MAX_OBJECT_BYTES, escape, text};

@@ -56,7 +56,7 @@ impl Executor {
 
     /// Returns when the driver was stopped and the agent has its last update, or when the agent is gone.
     async fn serve(self: &Arc<Self>, node: &Node) -> std::result::Result<(), Exit> {
-        let mut served = pin!(mesos_executors::internal::run_over_http::<Bridge>(node, |driver| (self.clone(), driver)));
+        let mut served = pin!(mesos_executors::driver::run_over_http::<Bridge>(node, |driver| (self.clone(), driver)));
         loop {
             let pause = async {
                 self.lifecycle.stopped().await;

@@ -17,7 +17,7 @@ use jni::{Env, objects::JObject};
 use libprocess::{Exit, Node, Pid, Reply, time::secs};
 use mesos_driver::{
     DeferredUpdate, Driver,
-    internal::binding::{self, Subscription},
+    binding::{self, Subscription},
 };
 use mesos_node::until;
 use mesos_protocol::{
@@ -133,7 +133,7 @@ impl Scheduler {
     async fn subscribe(self: &Arc<Self>, node: &Node, mut subscription: Subscription) -> Exit {
         self.complete(&mut subscription.info);
         match node.spawn::<Framework>("framework", (self.clone(), subscription)).await {
-            Ok(actor) => mesos_driver::internal::exit_reason(node, &actor).await,
+            Ok(actor) => mesos_driver::exit_reason(node, &actor).await,
             Err(error) => error.into(),
         }
     }
@@ -191,7 +191,7 @@ impl Scheduler {
         if status != Status::Running {
             return status;
         }
-        let invalid_tasks = mesos_v1::internal::remove_invalid_tasks(&mut call);
+        let invalid_tasks = mesos_v1::convert::remove_invalid_tasks(&mut call);
         remove_invalid_operations(&mut call);
         if call.r#type != Some(Type::Subscribe) {
             self.set_framework_id(&mut call);

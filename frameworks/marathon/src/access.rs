@@ -10,7 +10,6 @@ use std::{fmt, sync::Arc};
 
 use libprocess::Node;
 use mesos_driver::access::{Action, Approver, Caller, Denied, Grant, Workload};
-use mesos_driver::internal::ApproverInternal;
 use mesos_protocol::prelude::Role;
 use serde_json::Value;
 

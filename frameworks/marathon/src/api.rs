@@ -24,16 +24,13 @@ mod workloads;
 use std::{collections::BTreeSet, net::SocketAddr, sync::Arc, time::Duration};
 
 use libprocess::{
+    collections::Collect,
     http::{Request, Response},
-    internal::collections::Collect,
     prelude::*,
 };
-use mesos_driver::{
-    access::Approver,
-    internal::{Slot, Slots},
-};
+use mesos_driver::access::{Approver, Slot, Slots};
 use mesos_driver::{access::Caller, leader::HttpCall};
-use mesos_framework::{http::redact_response, internal::Overview};
+use mesos_framework::http::{Overview, redact_response};
 use serde_json::{Value, json};
 
 use crate::{

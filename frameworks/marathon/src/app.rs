@@ -22,11 +22,12 @@ use mesos_driver::{
     state::{self, StateError, Write},
 };
 use mesos_framework::{
-    internal::{
-        batches,
+    table::batches,
+    volumes::{
+        Unknown,
         inventory::{ActiveTask, Ticket},
+        requests,
     },
-    volumes::{Unknown, requests},
 };
 use mesos_protocol::ids::TaskId;
 use serde_json::{Value, json};

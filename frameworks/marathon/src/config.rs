@@ -3,9 +3,8 @@
 use std::sync::Arc;
 
 use clap::{ArgAction, Args, value_parser};
-use libprocess::{Node, internal::collections::Collect, os::process::Account};
+use libprocess::{Node, collections::Collect, os::process::Account};
 use mesos_driver::prelude::*;
-use mesos_framework::internal::DescriptorInternal;
 use mesos_protocol::{flags, framework::FrameworkCapability};
 
 use crate::{

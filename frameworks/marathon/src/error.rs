@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt::Display};
 
-use libprocess::{http::Response, internal::collections::Collect};
+use libprocess::{collections::Collect, http::Response};
 use mesos_driver::{access::Denied, json};
 use serde_json::{Value, json};
 

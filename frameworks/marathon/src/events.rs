@@ -19,11 +19,8 @@ use libprocess::{
     http::{Request, Response, Writer, pipe},
     prelude::*,
 };
-use mesos_driver::{
-    access::{Approver, Caller},
-    internal::{Slot, Slots},
-};
-use mesos_framework::internal::redact_json;
+use mesos_driver::access::{Approver, Caller, Slot, Slots};
+use mesos_framework::http::redact_json;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 

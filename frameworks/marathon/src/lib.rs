@@ -19,15 +19,13 @@ mod access;
 mod api;
 mod app;
 mod catalog;
-#[allow(missing_docs, reason = "internal")]
-mod commands;
+#[allow(missing_docs, reason = "only this workspace uses it")]
+pub mod commands;
 mod config;
 mod deployment;
 mod error;
 mod events;
 mod intent;
-#[doc(hidden)]
-pub mod internal;
 mod metrics;
 mod model;
 mod probe;
@@ -40,7 +38,7 @@ use std::sync::Arc;
 
 use libprocess::{Exit, Node, Pid, time::millis};
 use mesos_driver::{Flags, leader::Election};
-use mesos_framework::{Descriptor, internal::Overview};
+use mesos_framework::{Descriptor, http::Overview};
 
 use self::model::file::{FileKind, unknown_members};
 pub use self::{config::Config, probe::Probe};
@@ -63,7 +61,7 @@ pub async fn start(node: &Node, masters: &str, mut config: Config) -> Result<Pid
     config.complete(masters).map_err(Exit::failed)?;
     mesos_driver::join(node, Flags { user: config.mesos_user.clone(), ..Flags::of_master(masters) }).await?;
     node.spawn::<metrics::Metrics>("metrics", ()).await?;
-    mesos_driver::ui::serve(node, UI_MAIN, &[api::ui::ASSETS, mesos_framework::internal::SHARED_ASSETS].concat());
+    mesos_driver::ui::serve(node, UI_MAIN, &[api::ui::ASSETS, mesos_framework::SHARED_ASSETS].concat());
     Election::new(DESCRIPTOR.name, config.namespace())
         .ttl(millis(config.zk_session_timeout))
         .route_by_role("/v2", "Marathon's REST API.")

@@ -8,11 +8,8 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
-use mesos_driver::internal::largest_share;
-use mesos_framework::{
-    fetch::{Fetch, Fetched},
-    internal::root_cause,
-};
+use mesos_driver::access::largest_share;
+use mesos_framework::fetch::{Fetch, Fetched, root_cause};
 use parking_lot::Mutex;
 use tokio::{net::TcpStream, sync::Semaphore};
 

@@ -11,7 +11,7 @@ use std::{
 };
 
 use imbl::OrdMap;
-use libprocess::{internal::collections::Collect, prelude::*};
+use libprocess::{collections::Collect, prelude::*};
 use mesos_protocol::roles::Role;
 use serde_json::json;
 

@@ -13,12 +13,12 @@ use std::{
 use libprocess::prelude::*;
 use mesos_driver::{
     Driver, Event, Update,
-    internal::LeadershipInternal,
     leader::{HttpCall, Leadership},
 };
 use mesos_framework::{
-    internal::{Subscription, inventory::Listing, maintenance::Maintenance},
-    volumes::{Unknown, UnknownVolumes},
+    maintenance::Maintenance,
+    offers::Subscription,
+    volumes::{Unknown, UnknownVolumes, inventory::Listing},
 };
 use mesos_protocol::{
     framework::FrameworkInfo,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use libprocess::{Node, Pid, Reply, time::millis};
 use mesos_driver::{Driver, state::Store};
-use mesos_framework::internal::{RecentOffers, RouteReports};
+use mesos_framework::{offers::RecentOffers, workloads::RouteReports};
 use parking_lot::Mutex;
 use serde_json::Value;
 

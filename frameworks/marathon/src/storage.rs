@@ -15,12 +15,9 @@ use std::{
     sync::Arc,
 };
 
-use libprocess::{Exit, internal::collections::Collect};
+use libprocess::{Exit, collections::Collect};
 use mesos_driver::state::{Store, Write};
-use mesos_framework::{
-    internal::batches,
-    table::{self, LoadError, Snapshot},
-};
+use mesos_framework::table::{self, LoadError, Snapshot, batches};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -112,7 +109,7 @@ pub(crate) fn size(definition: &Definition) -> usize {
 pub(crate) async fn load(store: &Store) -> Result<State, Exit> {
     let stored = Snapshot::from_iter(store.list("").await?);
     if let Some(Format { format }) = stored.model(HEAD)? {
-        mesos_framework::internal::check_format(HEAD, format, FORMAT)?;
+        mesos_framework::table::check_format(HEAD, format, FORMAT)?;
     }
     let head: Head = stored.model(HEAD)?.unwrap_or_default();
     let (definitions, uncommitted): (Vec<_>, Vec<_>) = stored

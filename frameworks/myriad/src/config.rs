@@ -3,9 +3,9 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use clap::{Args, value_parser};
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use mesos_framework::{
-    internal::{Service, check_url},
+    fetch::{Service, check_url},
     prelude::*,
 };
 use mesos_protocol::units::parse_duration;

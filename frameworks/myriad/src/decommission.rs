@@ -5,7 +5,6 @@
 
 use std::cmp::Reverse;
 
-use mesos_framework::internal::StepInternal;
 use mesos_framework::prelude::*;
 
 use crate::{Myriad, poll::FINAL_USAGE, scheduler::run_of, size::Size, yarn};

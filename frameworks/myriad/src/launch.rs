@@ -7,7 +7,7 @@ use std::time::Duration;
 use mesos_framework::{container::with_image, offers::TaskGroup, prelude::*, replicas::Site};
 use mesos_protocol::{
     executor::ExecutorInfo,
-    internal::labels::{COOPERATIVE, TaskLabel},
+    labels::{COOPERATIVE, TaskLabel},
     task::Uri,
 };
 use serde_json::json;

@@ -10,12 +10,10 @@
 
 mod api;
 mod capacity;
-#[allow(missing_docs, reason = "internal")]
-mod commands;
+#[allow(missing_docs, reason = "only this workspace uses it")]
+pub mod commands;
 mod config;
 mod decommission;
-#[doc(hidden)]
-pub mod internal;
 mod launch;
 mod model;
 mod poll;

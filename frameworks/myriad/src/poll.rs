@@ -11,7 +11,6 @@ use std::{
 
 use mesos_framework::{
     fetch::{Fetch, Fetched},
-    internal::StepInternal,
     prelude::*,
     replicas::index_of,
 };

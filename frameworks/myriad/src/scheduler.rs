@@ -50,7 +50,7 @@ impl Framework for Myriad {
         .orders_writes()
         .runs_replicas()
         .ui("YARN", views::MAIN, views::ASSETS)
-        .needs_locally(mesos_framework::internal::LocalNeeds::Ports)
+        .needs_locally(mesos_framework::LocalNeeds::Ports)
         .without_authors();
 
     fn prepare(flags: &mut Config) -> Result<(), String> {

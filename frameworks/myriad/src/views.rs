@@ -1,6 +1,6 @@
 //! The responses that show Myriad's state, and the section of the web UI that reads them.
 
-use libprocess::{internal::collections::Collect, ui::Asset, ui_assets};
+use libprocess::{collections::Collect, ui::Asset, ui_assets};
 use mesos_framework::{prelude::*, replicas::Run, workloads::State};
 use serde_json::{Value, json};
 

@@ -8,7 +8,7 @@ use std::{
     sync::Arc,
 };
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use mesos_driver::access::Workload;
 use mesos_framework::{prelude::*, replicas::Replicas};
 use serde::{Deserialize, Serialize};

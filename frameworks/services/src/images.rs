@@ -12,11 +12,11 @@ use std::{
     sync::Arc,
 };
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use mesos_framework::{container::with_image, prelude::*, replicas::index_of};
 use mesos_protocol::{
     container::ContainerInfo,
-    internal::images::{ImageDigest, fresh_container, is_tag},
+    images::{ImageDigest, fresh_container, is_tag},
 };
 use serde::{Deserialize, Serialize};
 

@@ -10,14 +10,12 @@
 
 mod api;
 mod catalogue;
-#[allow(missing_docs, reason = "internal")]
-mod commands;
+#[allow(missing_docs, reason = "only this workspace uses it")]
+pub mod commands;
 mod dcos;
 mod deployment;
 mod images;
-#[doc(hidden)]
-pub mod internal;
-mod model;
+pub mod model;
 mod program;
 mod recovery;
 mod revision;

@@ -44,8 +44,8 @@ use std::collections::BTreeMap;
 use mesos_framework::{plan, preview::Preview};
 use mesos_protocol::{
     ids::{AgentId, TaskId},
-    internal::uploads::Upload,
     roles::Role,
+    uploads::Upload,
 };
 use serde::{Deserialize, Serialize};
 

@@ -4,8 +4,8 @@ pub(crate) mod preflight;
 pub(crate) mod status;
 mod task;
 
-use libprocess::internal::collections::Collect;
-use mesos_fetcher::internal::programs::Request;
+use libprocess::collections::Collect;
+use mesos_fetcher::programs::Request;
 use minijinja::Value;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -14,12 +14,11 @@ use std::{
     sync::Arc,
 };
 
-use libprocess::internal::collections::{Collect, LookupMap};
+use libprocess::collections::{Collect, LookupMap};
 use mesos_framework::{
-    internal::{ReservedInternal, StepInternal, inventory::Ticket},
     prelude::*,
     replicas::Replicas,
-    volumes::Unknown,
+    volumes::{Unknown, inventory::Ticket},
 };
 use mesos_protocol::resources::Name;
 

@@ -5,10 +5,10 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use mesos_driver::placement::{Constraint, Needs};
 use mesos_framework::{offers::Demand, replicas::Policy};
-use mesos_protocol::{internal::uploads::Upload, roles::Role};
+use mesos_protocol::{roles::Role, uploads::Upload};
 use minijinja::value::Serde;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};

@@ -10,18 +10,18 @@ use std::{
 
 use libprocess::{
     Context, Exit,
-    internal::collections::{Collect, LookupMap},
+    collections::{Collect, LookupMap},
 };
-use mesos_executors::internal::requests::Reply;
+use mesos_executors::command::requests::Reply;
 use mesos_framework::{
     Host,
-    fetch::Fetched,
+    fetch::{Fetched, Service as Server},
     history::History,
     http::Answer,
-    internal::{HistoryInternal, Service as Server, StepInternal, inventory::ActiveTask},
     plan::Effect,
     prelude::*,
     replicas::{Home, Replica, index_of},
+    volumes::inventory::ActiveTask,
     workloads::{Change, WorkloadView},
 };
 use mesos_protocol::ids::ExecutorId;
@@ -84,7 +84,7 @@ impl Framework for Services {
         .orders_writes()
         .runs_replicas()
         .ui("Stacks", crate::ui::MAIN, crate::ui::ASSETS)
-        .needs_locally(mesos_framework::internal::LocalNeeds::PortsAndPrograms);
+        .needs_locally(mesos_framework::LocalNeeds::PortsAndPrograms);
 
     fn load((): &(), stored: &Snapshot, step: &mut Step) -> Result<Services, LoadError> {
         let mut services = Services {

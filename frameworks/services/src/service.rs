@@ -21,9 +21,8 @@ use std::{
     time::Duration,
 };
 
-use libprocess::internal::collections::{Collect, LookupMap};
+use libprocess::collections::{Collect, LookupMap};
 use mesos_framework::{
-    internal::StepInternal,
     prelude::*,
     replicas::{Autoscaler, Replica, Replicas, Run, Site, Target, index_of},
 };

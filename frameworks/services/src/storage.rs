@@ -26,12 +26,12 @@ pub(crate) fn revision(stack: &str, number: impl std::fmt::Display) -> String {
 }
 
 pub(crate) fn upload_references(stack: &str, number: u64) -> String {
-    format!("{}{stack}/{number}", mesos_protocol::internal::uploads::REFERENCES_PREFIX)
+    format!("{}{stack}/{number}", mesos_protocol::uploads::REFERENCES_PREFIX)
 }
 
 /// Tells the masters which of a stack's upload references is in use.
 pub(crate) fn current_uploads(stack: &str) -> String {
-    format!("{}{stack}/current", mesos_protocol::internal::uploads::REFERENCES_PREFIX)
+    format!("{}{stack}/current", mesos_protocol::uploads::REFERENCES_PREFIX)
 }
 
 pub(crate) fn service(group: &str) -> String {

@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 
 use libprocess::http::Request;
 use mesos_driver::state::Entry;
-use mesos_framework::{Settings, internal::HarnessInternal, prelude::*, testing::Harness};
+use mesos_framework::{Settings, prelude::*, testing::Harness};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use mesos_framework::replicas::VOLUME_PATH;
 use mesos_protocol::{
-    internal::uploads::{self, Files, MAX_FILES, Upload},
     roles::Role,
+    uploads::{self, Files, MAX_FILES, Upload},
 };
 
 use crate::{

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::{Args, value_parser};
-use mesos_framework::{internal::check_url, notify::MailFlags};
+use mesos_framework::{fetch::check_url, notify::MailFlags};
 use mesos_protocol::{flags, units::parse_duration};
 
 /// Singularity's own flags.

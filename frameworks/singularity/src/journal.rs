@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use mesos_framework::{
     history::{History, Retention},
-    internal::HistoryInternal,
     notify::{self, Delivery, Mailer, Notifier},
     prelude::*,
 };

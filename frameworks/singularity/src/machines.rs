@@ -2,12 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use libprocess::internal::collections::LookupMap;
+use libprocess::collections::LookupMap;
 use mesos_driver::placement::Location;
-use mesos_framework::{
-    internal::{Avoid, StepInternal},
-    prelude::*,
-};
+use mesos_framework::{offers::Avoid, prelude::*};
 use mesos_protocol::offer::Offer;
 use serde::{Deserialize, Serialize};
 

@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use libprocess::{Context, Exit, internal::collections::Collect};
+use libprocess::{Context, Exit, collections::Collect};
 use mesos_framework::{
     Host,
     fetch::Fetched,
@@ -54,7 +54,7 @@ impl Framework for Singularity {
             .orders_writes()
             .runs_replicas()
             .ui("Singularity", ui::MAIN, ui::ASSETS)
-            .needs_locally(mesos_framework::internal::LocalNeeds::Ports);
+            .needs_locally(mesos_framework::LocalNeeds::Ports);
 
     fn load(config: &Config, stored: &Snapshot, step: &mut Step) -> Result<Singularity, LoadError> {
         let (journal, machines) = (Journal::load(config, stored, step)?, Machines::load(config, stored, step)?);

@@ -48,8 +48,8 @@ impl TryFrom<Value> for StoredDeploy {
 
     fn try_from(value: Value) -> Result<StoredDeploy, json::Error> {
         Ok(StoredDeploy {
-            format: mesos_driver::internal::exact_from_value(&value["format"])?,
-            deploy: mesos_driver::internal::exact_from_value(&value)?,
+            format: mesos_driver::json::exact_from_value(&value["format"])?,
+            deploy: mesos_driver::json::exact_from_value(&value)?,
         })
     }
 }

@@ -10,7 +10,7 @@ mod runs;
 use std::collections::BTreeMap;
 
 use mesos_driver::state::Entry;
-use mesos_framework::{Settings, fetch::Fetched, internal::HarnessInternal, prelude::*, testing::Harness};
+use mesos_framework::{Settings, fetch::Fetched, prelude::*, testing::Harness};
 use mesos_protocol::{flags, task::TaskInfo};
 use serde_json::{Value, json};
 

@@ -2,9 +2,8 @@
 
 use libprocess::time::mins;
 use mesos_framework::{
-    fetch::{Fetch, Fetched},
+    fetch::{Fetch, Fetched, check_url},
     history::{History, Retention},
-    internal::{HistoryInternal, TableInternal, check_url},
     prelude::*,
 };
 use serde::{Deserialize, Serialize};

@@ -11,13 +11,15 @@ use std::{
 };
 
 use libprocess::{
-    http::{Authentication, Authenticator, BoxedFuture, Principal, Request},
-    internal::calls::{self, Failure, Revocable, user_tokens},
+    http::{
+        Authentication, Authenticator, BoxedFuture, Principal, Request,
+        calls::{self, Failure, Revocable, user_tokens},
+    },
     os::limits,
     prelude::*,
 };
 use mesos_node::link::Link;
-use mesos_protocol::internal::task_nodes::{CALL_PORT_VARIABLE, Refusal};
+use mesos_protocol::messages::task_nodes::{CALL_PORT_VARIABLE, Refusal};
 
 use self::tokens::Tokens;
 

@@ -4,18 +4,14 @@ mod named;
 
 use std::{collections::BTreeSet, fmt::Debug, net::SocketAddr, sync::Arc, time::Duration};
 
-use libprocess::{
-    Role, http,
-    internal::{NodeInternal, tasks::Candidate},
-    prelude::*,
-};
+use libprocess::{Role, http, identity::tasks::Candidate, prelude::*};
 use mesos_detector::Detector;
 use mesos_node::{
     identity::NodeIdentity,
     link::{self, JOIN_TIMEOUT, Link, Stage},
     until,
 };
-use mesos_protocol::internal::{
+use mesos_protocol::messages::{
     schedulers::{self, Location},
     task_nodes::{ACTOR, Refusal, Request, Response, ToMaster, split_name},
 };
@@ -97,7 +93,8 @@ impl Client {
     }
 
     /// A client on a node that the masters accept, and that has no other purpose.
-    pub(crate) fn through_masters(node: &Node, masters: &str) -> Result<Client, Error> {
+    #[doc(hidden)]
+    pub fn through_masters(node: &Node, masters: &str) -> Result<Client, Error> {
         let detector = Detector::new(masters).map_err(|error| Error::NotDelivered(error.to_string()))?;
         let masters =
             Arc::new(Masters { detector, leader: Mutex::default(), groups: Mutex::default(), schedulers: Mutex::default() });

@@ -15,8 +15,6 @@
 
 mod call_port;
 mod client;
-#[doc(hidden)]
-pub mod internal;
 mod load;
 mod program;
 mod reactor;

@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeMap, fs, io, path::Path};
 
-use libprocess::{Node, http::Request, internal::TypeStats, os::blocking};
-use mesos_protocol::internal::task_nodes::load::{REPLY_FILE, REQUEST_FILE, Sample};
+use libprocess::{Node, TypeStats, http::Request, os::blocking};
+use mesos_protocol::messages::task_nodes::load::{REPLY_FILE, REQUEST_FILE, Sample};
 
 /// Answers the request in the sandbox, if there is one.
 pub(crate) async fn answer(node: &Node, sandbox: &Path) -> io::Result<()> {

@@ -3,8 +3,8 @@
 use std::{env, path::PathBuf, process::ExitCode, time::Duration};
 
 use libprocess::{
-    internal::{NodeInternal, subscriber as logging},
     keys::ClusterKey,
+    logging::subscriber as logging,
     membership::Seed,
     os::{blocking, signals},
     prelude::*,

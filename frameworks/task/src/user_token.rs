@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use libprocess::internal::calls::user_tokens::{ByType, Claims, MAX_LIFETIME, TokenError};
+use libprocess::http::calls::user_tokens::{ByType, Claims, MAX_LIFETIME, TokenError};
 
 /// A token for one end user, which an application's back end derives from its own call token without asking the cluster.
 ///

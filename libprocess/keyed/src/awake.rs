@@ -9,7 +9,7 @@ use std::{
 };
 
 use libprocess::AskError;
-use libprocess_raft::internal::table::Charge;
+use libprocess_raft::table::Charge;
 use parking_lot::Mutex;
 
 use crate::{budget::SMALL_KEY_BYTES, gate::Gate, owner::Tenure, state::Extent};

@@ -5,7 +5,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use libprocess::{metrics::Counter, prelude::*};
-use libprocess_raft::internal::table::{self, Pool};
+use libprocess_raft::table::{self, Pool};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 

@@ -8,7 +8,7 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
-use libprocess::{Durable, WireType, codec, internal::hosted, journal::JournalError, prelude::*};
+use libprocess::{Durable, WireType, codec, hosted, journal::JournalError, prelude::*};
 
 pub use self::refusal::{CommitError, CommitErrorKind};
 use crate::{

@@ -73,12 +73,14 @@ impl SiteConfig {
         self
     }
 
-    pub(crate) fn after_crash_in(mut self, actor: Option<String>) -> Self {
+    #[doc(hidden)]
+    pub fn after_crash_in(mut self, actor: Option<String>) -> Self {
         self.crashed_actor = actor;
         self
     }
 
-    pub(crate) fn exit_when_blocked(mut self, exit: fn(&str) -> !) -> Self {
+    #[doc(hidden)]
+    pub fn exit_when_blocked(mut self, exit: fn(&str) -> !) -> Self {
         self.exit_when_blocked = Some(exit);
         self
     }

@@ -11,10 +11,9 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
-use libprocess::wire::internal::WireTypeInternal;
 use libprocess::{
     WireType, codec,
-    internal::hosted::{self, Event, History, Progress, Write, Written},
+    hosted::{self, Event, History, Progress, Write, Written},
     journal::JournalError,
     prelude::*,
 };
@@ -100,11 +99,11 @@ impl<A: Actor<Message: Wire>> KeyedContext<A::Message> for Context<A> {
 
 /// Encodes a reminder or a stored message.
 pub(crate) fn encode_stored<M: Wire>(message: &M) -> Result<Vec<u8>, StoreError> {
-    let bytes = match libprocess::wire::internal::relay(None, || codec::encode(message)) {
+    let bytes = match libprocess::wire::relay(None, || codec::encode(message)) {
         (encoded, None) => encoded.map_err(StoreError::Unencodable)?,
         (_, Some(_)) => return Err(StoreError::HoldsReply),
     };
-    libprocess::internal::check_round_trip::<M>(&bytes).map_err(StoreError::Undecodable)?;
+    libprocess::check_round_trip::<M>(&bytes).map_err(StoreError::Undecodable)?;
     Ok(bytes)
 }
 

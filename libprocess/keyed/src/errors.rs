@@ -2,12 +2,7 @@
 
 use std::{io, sync::Arc};
 
-use libprocess::{
-    WireType,
-    codec::CodecError,
-    internal::{RoundTripError, hosted},
-    journal::JournalError,
-};
+use libprocess::{RoundTripError, WireType, codec::CodecError, hosted, journal::JournalError};
 
 use crate::{
     budget::Limit,

@@ -2,11 +2,11 @@
 
 use std::{collections::BTreeSet, fmt, sync::Arc};
 
-use libprocess::wire::internal::{EncodedReply, WireTypeInternal, relay};
+use libprocess::wire::{EncodedReply, relay};
 use libprocess::{
     WireType,
     prelude::*,
-    wire::internal::layout::{Layout, LayoutError},
+    wire::layout::{Layout, LayoutError},
 };
 use serde_bytes::ByteBuf;
 

@@ -16,13 +16,9 @@ use std::{
     time::Duration,
 };
 
-use libprocess::wire::internal::WireTypeInternal;
 use libprocess::{
     Phase,
-    internal::{
-        NodeInternal,
-        conditions::{Kind, Monitor, MonitorGuard},
-    },
+    conditions::{Kind, Monitor, MonitorGuard},
     prelude::*,
 };
 use libprocess_raft::StateMachine;

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use libprocess::{
     http::{Request, Response},
-    internal::RequestInternal,
     prelude::*,
 };
 use serde_json::json;

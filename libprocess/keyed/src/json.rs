@@ -4,7 +4,7 @@ use std::{fmt::Write, sync::Arc};
 
 use libprocess::{
     codec::{self, CodecError},
-    internal::calls::{self, Diagnosis, Failure},
+    http::calls::{self, Diagnosis, Failure},
     prelude::*,
     wire,
 };
@@ -75,7 +75,7 @@ struct Undecoded {
 
 /// A stored value as the current version of its type. [`to_stored`] takes it back.
 pub(crate) fn stored<M: Wire>(version: u16, bytes: &[u8]) -> String {
-    let value = match wire::internal::decode::<M>(version, bytes) {
+    let value = match wire::WireType::decode::<M>(version, bytes) {
         Ok(value) => value,
         Err(cause) => return undecoded(bytes, &cause.to_string()),
     };

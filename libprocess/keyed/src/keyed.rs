@@ -13,16 +13,10 @@ use std::{
 use futures_util::{FutureExt, future::BoxFuture};
 use libprocess::{
     Durable, WireType, codec,
-    internal::{
-        NodeInternal,
-        conditions::{Condition, Kind},
-        hosted::{History, Hosted},
-    },
+    conditions::{Condition, Kind},
+    hosted::{History, Hosted},
     prelude::*,
-    wire::{
-        self, Dropped, Term,
-        internal::{EncodedReply, WireTypeInternal},
-    },
+    wire::{self, Dropped, EncodedReply, Term},
 };
 use parking_lot::Mutex;
 use serde_json::json;
@@ -350,8 +344,8 @@ impl<A: Durable<Message: Wire>> Factory for Typed<A> {
         tag: Option<u32>,
     ) -> Result<(), AskError> {
         wire::dropping_because(Dropped::TakenBack, || {
-            let (decoded, _) = libprocess::wire::internal::relay(reply, || {
-                libprocess::wire::internal::decode::<A::Message>(message.version, &message.bytes)
+            let (decoded, _) = libprocess::wire::relay(reply, || {
+                libprocess::wire::WireType::decode::<A::Message>(message.version, &message.bytes)
             });
             let mut message = Some(decoded.map_err(|_| AskError::NotUnderstood)?);
             match (tag, term) {
@@ -364,8 +358,8 @@ impl<A: Durable<Message: Wire>> Factory for Typed<A> {
 
     fn has_random_order(&self, request: &Encoded) -> bool {
         let encode_again = || {
-            let decode = || wire::internal::decode::<A::Message>(request.version, &request.bytes);
-            wire::internal::relay(Some(Reply::pair().0), || codec::encode(&decode().ok()?).ok()).0
+            let decode = || wire::WireType::decode::<A::Message>(request.version, &request.bytes);
+            wire::relay(Some(Reply::pair().0), || codec::encode(&decode().ok()?).ok()).0
         };
         // A map of two entries has the same order by chance, half of the time.
         let first = encode_again();

@@ -13,7 +13,8 @@ use std::{
 use futures_util::FutureExt;
 use libprocess::{
     Incarnation, WireType, codec,
-    internal::{collections::LookupMap, hosted},
+    collections::LookupMap,
+    hosted,
     prelude::*,
     wire::{AnyRoute, Route, Runtime, Term},
 };
@@ -310,7 +311,7 @@ impl<M: Wire> KeyRoute<M> {
         if gateway.usage.lock().exhausted(&self.key).is_some() {
             return Err(AskError::Full);
         }
-        let (encoded, reply) = libprocess::wire::internal::relay(None, || codec::encode(held));
+        let (encoded, reply) = libprocess::wire::relay(None, || codec::encode(held));
         let bytes = match encoded {
             Ok(bytes) if bytes.len() <= MAX_VALUE_BYTES => bytes,
             Ok(_) | Err(codec::CodecError::TooLarge) => return Err(router::refuse(reply, AskError::TooLarge)),

@@ -17,14 +17,14 @@ mod budget;
 mod commit;
 mod config;
 mod context;
+#[doc(hidden)]
+pub mod data_versions;
 mod erasure;
 mod errors;
 mod formats;
 mod gate;
 mod host;
 mod http;
-#[doc(hidden)]
-pub mod internal;
 mod json;
 mod keyed;
 mod keys;
@@ -50,6 +50,8 @@ pub use context::KeyedContext;
 pub use keyed::Keyed;
 pub use keys::{CallError, Keys};
 pub use name::KeyedName;
+#[doc(hidden)]
+pub use needs::Needs;
 pub use removed::DeleteTypeError;
 pub use site::Site;
 pub use stream::{

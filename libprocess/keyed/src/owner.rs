@@ -40,15 +40,12 @@ use std::{
 use hashlink::LinkedHashMap;
 use libprocess::{
     Sender,
-    internal::hosted::{self, ParentSpan},
+    hosted::{self, ParentSpan},
     os::files::Io,
     prelude::*,
 };
 use libprocess_raft::Replica;
-use libprocess_raft::internal::{
-    ReplicaInternal,
-    table::{Charge, Pool, Rows, ScanLimit},
-};
+use libprocess_raft::table::{Charge, Pool, Rows, ScanLimit};
 use parking_lot::Mutex;
 use serde_bytes::ByteBuf;
 

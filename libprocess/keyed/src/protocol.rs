@@ -8,7 +8,7 @@ use std::{
 };
 
 use libprocess::prelude::*;
-use libprocess_raft::internal::table::Batch;
+use libprocess_raft::table::Batch;
 use serde_bytes::ByteBuf;
 
 use crate::{

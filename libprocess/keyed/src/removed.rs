@@ -16,10 +16,7 @@ use std::{
 };
 
 use libprocess::{
-    internal::{
-        NodeInternal,
-        conditions::{Condition, Kind},
-    },
+    conditions::{Condition, Kind},
     os::files::{Disk, Entry},
     prelude::*,
 };

@@ -17,10 +17,10 @@ use futures_util::{FutureExt, future::BoxFuture};
 use hashlink::LinkedHashSet;
 use libprocess::{
     Phase, Spawning, WireType,
-    internal::hosted::{self, ParentSpan},
+    hosted::{self, ParentSpan},
     prelude::*,
     time::hours,
-    wire::internal::EncodedReply,
+    wire::EncodedReply,
 };
 use serde_bytes::ByteBuf;
 

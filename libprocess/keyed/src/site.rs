@@ -22,9 +22,9 @@ use crate::{
     },
     budget::Budget,
     config::check_range,
+    data_versions::{DELETED, DataVersions, ITEMS, PARTITIONS},
     formats::Versions,
     http,
-    internal::{DELETED, DataVersions, ITEMS, PARTITIONS},
     keyed::KeyedType,
     keys::Gateway,
     metrics,
@@ -167,7 +167,8 @@ impl Site {
     }
 
     /// Call it once the program has started all its types. Fails if one seems to be renamed without `stored_as`.
-    pub(crate) fn check_new_types(&self) -> Result<(), Exit> {
+    #[doc(hidden)]
+    pub fn check_new_types(&self) -> Result<(), Exit> {
         for keyed in self.types() {
             keyed.check_is_no_rename().map_err(Exit::failed)?;
         }
@@ -175,17 +176,20 @@ impl Site {
     }
 
     /// What each instance should have if there were this many.
-    pub(crate) fn needs(&self, instances: u32) -> Needs {
+    #[doc(hidden)]
+    pub fn needs(&self, instances: u32) -> Needs {
         Needs::of(&self.started.lock(), instances)
     }
 
     /// The newest versions that this program reads.
-    pub(crate) fn readable_versions(&self) -> DataVersions {
+    #[doc(hidden)]
+    pub fn readable_versions(&self) -> DataVersions {
         self.data_versions(Command::VERSION, |keyed| (keyed.types.versions(), keyed.types.item_version()))
     }
 
     /// The newest versions that this node has stored.
-    pub(crate) fn stored_versions(&self) -> DataVersions {
+    #[doc(hidden)]
+    pub fn stored_versions(&self) -> DataVersions {
         let has_moved = self.types().iter().any(|keyed| keyed.overview.lock().has_moved);
         let mut versions = self.data_versions(if has_moved { Command::VERSION } else { 1 }, |keyed| {
             let overview = keyed.overview.lock();

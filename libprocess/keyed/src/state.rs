@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use libprocess::{Conversions, codec, prelude::*};
 use libprocess_raft::{
     StateMachine,
-    internal::table::{Rows, Table},
+    table::{Rows, Table},
 };
 
 pub(crate) use self::{

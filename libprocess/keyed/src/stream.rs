@@ -145,7 +145,7 @@ impl RawPage {
         let version = self.version_for(WireType::of::<I>())?;
         let mut items = Vec::with_capacity(self.items.len());
         for (number, bytes) in self.items {
-            let value = wire::internal::decode(version, &bytes);
+            let value = wire::WireType::decode(version, &bytes);
             let value = value.map_err(|cause| StreamError::Refused(format!("item {number} cannot be decoded: {cause}")))?;
             items.push(StreamItem { number, value });
         }

@@ -5,7 +5,7 @@ use std::sync::{
     atomic::{AtomicBool, Ordering::Relaxed},
 };
 
-use libprocess::internal::{
+use libprocess::{
     collections::LookupMap,
     hosted::{self, Detour, Progress},
 };

@@ -96,42 +96,44 @@ impl Config {
     }
 
     /// Never starts an empty group. While no peer holds a group or a seed, the node waits and reports `advice`.
-    pub(crate) fn require_state(mut self, advice: &'static str) -> Self {
+    #[doc(hidden)]
+    pub fn require_state(mut self, advice: &'static str) -> Self {
         self.missing_state = Some(advice);
         self
     }
 
     /// Lists members by names of the form `host:port`, which `resolver` looks up in place of the name server.
-    pub(crate) fn named(
-        mut self,
-        own: String,
-        resolver: impl Fn(&str) -> Option<SocketAddr> + Send + Sync + 'static,
-    ) -> Self {
+    #[doc(hidden)]
+    pub fn named(mut self, own: String, resolver: impl Fn(&str) -> Option<SocketAddr> + Send + Sync + 'static) -> Self {
         self.own_name = Some(own);
         self.resolver = Some(Arc::new(resolver));
         self
     }
 
     /// Runs on the thread that receives the node's datagrams. Each command must be quick to apply.
-    pub(crate) fn on_network_thread(mut self) -> Self {
+    #[doc(hidden)]
+    pub fn on_network_thread(mut self) -> Self {
         self.thread = Thread::Network;
         self
     }
 
     /// Skips the check that each proposed command can be decoded, for a type of which that is known.
-    pub(crate) fn trust_commands(mut self) -> Self {
+    #[doc(hidden)]
+    pub fn trust_commands(mut self) -> Self {
         self.checks_commands = false;
         self
     }
 
     /// Makes the leader compare the members' states now and then. Equal states must have equal snapshots.
-    pub(crate) fn compare_states(mut self) -> Self {
+    #[doc(hidden)]
+    pub fn compare_states(mut self) -> Self {
         self.compares_states = true;
         self
     }
 
     /// For a state machine that has a table. It needs a directory, and its seed is the summary of a `SeedTable`.
-    pub(crate) fn table(mut self, config: TableConfig) -> Self {
+    #[doc(hidden)]
+    pub fn table(mut self, config: TableConfig) -> Self {
         self.table = Some(config);
         self
     }

@@ -6,11 +6,7 @@
 use std::{collections::BTreeMap, io, net::SocketAddr, sync::Arc};
 
 use futures_util::{FutureExt, future::join_all};
-use libprocess::{
-    Node,
-    internal::{backoff, collections::Collect, offload_for_store},
-    time::millis,
-};
+use libprocess::{Node, backoff, collections::Collect, time::millis};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -40,7 +36,7 @@ impl Seed {
             let decoded = if is_summary { machine.decode_summary(&bytes) } else { machine.decode(&bytes) };
             decoded.map(|_| Seed(crc32fast::hash(&bytes)))
         };
-        let seed = offload_for_store(node, verify).await?;
+        let seed = node.offload_for_store(verify).await?;
         seed.map(Some).map_err(|cause| io::Error::other(format!("cannot load the initial state: {cause}")))
     }
 }
@@ -138,7 +134,7 @@ impl Formation {
         self.store.record_snapshot_layout();
         let seed = self.shared.seed.lock().clone();
         match seed {
-            Some(seed) => offload_for_store(&self.store.node, move || Image::encode(header, &seed)).await?,
+            Some(seed) => self.store.node.offload_for_store(move || Image::encode(header, &seed)).await?,
             None => self.snapshot_of_new_state(header).await,
         }
     }
@@ -146,7 +142,9 @@ impl Formation {
     async fn snapshot_of_new_state(&self, header: Header) -> io::Result<Image> {
         let header = Header { schema: self.store.schema_in_memory(), ..header };
         let machine = self.shared.machine.clone();
-        offload_for_store(&self.store.node, move || Image::encode(header, &machine.snapshot().map_err(io::Error::other)?))
+        self.store
+            .node
+            .offload_for_store(move || Image::encode(header, &machine.snapshot().map_err(io::Error::other)?))
             .await?
     }
 

@@ -19,7 +19,6 @@ use std::{
 };
 
 use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
-use libprocess::internal::NodeInternal;
 use libprocess::time::secs;
 use openraft::{
     ReadPolicy, Snapshot,

@@ -8,8 +8,6 @@ mod actor;
 mod config;
 mod formation;
 mod group;
-#[doc(hidden)]
-pub mod internal;
 mod machine;
 mod network;
 mod protocol;
@@ -18,7 +16,8 @@ mod replica;
 mod runtime;
 mod status;
 mod storage;
-mod table;
+#[doc(hidden)]
+pub mod table;
 #[cfg(test)]
 mod tests;
 mod types;

@@ -11,8 +11,7 @@ use std::{
 };
 
 use futures_util::{Stream, TryStreamExt};
-use libprocess::wire::internal::WireTypeInternal;
-use libprocess::{Wire, WireType, codec, internal::offload_for_store, time::millis};
+use libprocess::{Wire, WireType, codec, time::millis};
 use openraft::{
     RaftSnapshotBuilder, Snapshot,
     storage::{EntryResponder, RaftStateMachine},
@@ -89,7 +88,7 @@ pub(crate) trait Machine: Send + Sync {
     fn await_readers(&self) -> bool;
     fn apply(&self, command: &Command) -> Result<Box<dyn Any + Send>, codec::CodecError>;
     /// Fails for a proposed command that [`apply`](Self::apply) could not decode, which would stop every replica for good.
-    fn check(&self, command: &Command) -> Result<(), libprocess::internal::RoundTripError>;
+    fn check(&self, command: &Command) -> Result<(), libprocess::RoundTripError>;
     fn snapshot(&self) -> Result<Vec<u8>, String>;
     fn decode(self: Arc<Self>, snapshot: &[u8]) -> Result<Swap, SnapshotError>;
     fn decode_summary(self: Arc<Self>, summary: &[u8]) -> Result<Swap, SnapshotError>;
@@ -111,12 +110,12 @@ impl<S: StateMachine> Machine for RwLock<S> {
     }
 
     fn apply(&self, command: &Command) -> Result<Box<dyn Any + Send>, codec::CodecError> {
-        let command = libprocess::wire::internal::decode(command.version, &command.bytes)?;
+        let command = libprocess::wire::WireType::decode(command.version, &command.bytes)?;
         Ok(Box::new(self.write().apply(command)))
     }
 
-    fn check(&self, command: &Command) -> Result<(), libprocess::internal::RoundTripError> {
-        libprocess::internal::check_round_trip::<S::Command>(&command.bytes)
+    fn check(&self, command: &Command) -> Result<(), libprocess::RoundTripError> {
+        libprocess::check_round_trip::<S::Command>(&command.bytes)
     }
 
     fn snapshot(&self) -> Result<Vec<u8>, String> {
@@ -262,7 +261,7 @@ impl Applier {
     async fn send_digest(&self, index: u64) {
         let Some(reply) = self.digest_request.lock().take() else { return };
         let machine = self.machine.clone();
-        let checksum = offload_for_store(&self.store.node, move || machine.snapshot().map(|bytes| crc32fast::hash(&bytes)));
+        let checksum = self.store.node.offload_for_store(move || machine.snapshot().map(|bytes| crc32fast::hash(&bytes)));
         if let Ok(Ok(checksum)) = checksum.await {
             let version = format!("{} {}", env!("CARGO_PKG_VERSION"), self.store.schema.version);
             let mut rows = Table::default();
@@ -284,7 +283,7 @@ impl Applier {
             }
             None => machine.decode(image.state()),
         };
-        offload_for_store(&self.store.node, decode).await
+        self.store.node.offload_for_store(decode).await
     }
 
     fn replace(&mut self, image: Image, base: Option<Base>, swap: Swap) {
@@ -294,7 +293,7 @@ impl Applier {
         if let Some(base) = base {
             self.machine.with_table(&mut |table| table.attach(base.clone(), image.clone()));
         }
-        drop(offload_for_store(&self.store.node, move || drop((old, image))));
+        drop(self.store.node.offload_for_store(move || drop((old, image))));
     }
 }
 
@@ -347,7 +346,7 @@ impl RaftStateMachine<Types> for Applier {
             self.machine.with_table(&mut |table| changes = Some(table.freeze()));
             encode()
         } else {
-            offload_for_store(&self.store.node, encode).await.flatten()
+            self.store.node.offload_for_store(encode).await.flatten()
         };
         let image = image.map_err(|error| error.to_string());
         SnapshotWriter { store: self.store.clone(), machine: self.machine.clone(), image, changes }

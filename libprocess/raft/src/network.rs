@@ -12,15 +12,11 @@ use futures_util::{
 };
 use libprocess::{
     Address, AskError, ConnectError, Name, Node, Pid, Reply, Role, Wire,
-    internal::{
-        NodeInternal,
-        conditions::{Condition, Kind},
-        offload_for_store,
-    },
+    conditions::{Condition, Kind},
     membership::Seed,
     os::names,
     time::secs,
-    wire::internal::layout::Layouts,
+    wire::layout::Layouts,
 };
 use openraft::{
     BasicNode, RaftNetworkFactory, RaftNetworkV2,
@@ -271,7 +267,10 @@ impl Network {
             bytes.extend_from_slice(&chunk.bytes);
         }
         let schema = self.store.schema.clone();
-        let image = offload_for_store(&self.store.node, move || Image::decode(bytes, &schema))
+        let image = self
+            .store
+            .node
+            .offload_for_store(move || Image::decode(bytes, &schema))
             .await
             .map_err(Rejection::unavailable)?;
         let image = image.map_err(|invalid| Rejection::Unavailable(format!("the snapshot of {from} {invalid}")))?;

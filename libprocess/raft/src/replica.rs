@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
-use libprocess::{Clock, Exit, Node, Pid, SpawnError, Supervisor, Wire, codec, internal::NewChildInternal};
+use libprocess::{Clock, Exit, Node, Pid, SpawnError, Supervisor, Wire, codec};
 use parking_lot::RwLock;
 use tokio::sync::{Semaphore, oneshot};
 
@@ -91,7 +91,7 @@ impl<S: StateMachine> Replica<S> {
     }
 
     /// No command that has been applied has a higher index. Leader only.
-    pub(crate) async fn committed_index(&self) -> Result<u64, Error> {
+    pub async fn committed_index(&self) -> Result<u64, Error> {
         let output = self.handle.call(Call::CommittedIndex).await?.value;
         Ok(*output.and_then(|output| output.into_inner().downcast().ok()).expect("the output is an index"))
     }
@@ -112,22 +112,23 @@ impl<S: StateMachine> Replica<S> {
     }
 
     /// The error that has stopped the replica for good.
-    pub(crate) fn failure(&self) -> Option<&Exit> {
+    pub fn failure(&self) -> Option<&Exit> {
         self.handle.shared.failure.get()
     }
 
     /// The term in which this node is leading.
-    pub(crate) fn leading_term(&self) -> Option<u64> {
+    pub fn leading_term(&self) -> Option<u64> {
         self.handle.shared.status.leading_term()
     }
 
     /// `None` if there is no leader, or its lease has no end.
-    pub(crate) fn lease_left(&self) -> Option<Duration> {
+    pub fn lease_left(&self) -> Option<Duration> {
         self.handle.shared.status.lease_left()
     }
 
     /// How long the last call waited for the replica's thread.
-    pub(crate) fn queueing_delay(&self) -> Duration {
+    #[doc(hidden)]
+    pub fn queueing_delay(&self) -> Duration {
         *self.handle.shared.queueing_delay.lock()
     }
 

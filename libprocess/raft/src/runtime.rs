@@ -20,7 +20,7 @@ use futures_util::{
     future::{self, BoxFuture, Either},
     stream::FuturesUnordered,
 };
-use libprocess::{Clock, Node, internal::offload_for_store, time::hours};
+use libprocess::{Clock, Node, time::hours};
 use openraft::OptionalSend;
 use tokio::sync::{mpsc, oneshot};
 
@@ -276,6 +276,6 @@ impl openraft::AsyncRuntime for Runtime {
         F: FnOnce() -> T + Send + 'static,
         T: Send + 'static,
     {
-        with_scope(|scope| offload_for_store(&scope.node, work))
+        with_scope(|scope| scope.node.offload_for_store(work))
     }
 }

@@ -28,10 +28,10 @@ use std::{
 
 use libprocess::{
     Node,
-    internal::watermark::{self, Position, Watermark},
+    journal::watermark::{self, Position, Watermark},
     os::files::Disk,
     time::{millis, secs},
-    wire::internal::layout::Layouts,
+    wire::layout::Layouts,
 };
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -142,7 +142,7 @@ impl Store {
                 if !formed && state.vote.is_some() {
                     return Err(Invalid::Missing.at(&path.join(SNAPSHOT)));
                 }
-                let layouts = libprocess::internal::layouts::load(&*disk, path).await?;
+                let layouts = libprocess::journal::layouts::load(&*disk, path).await?;
                 let contents = Contents { state, entries, layouts, ..Contents::default() };
                 let watermark = Watermark::open(disk.clone(), path).await?;
                 watermark::check(contents.end(), watermark.position()).map_err(|why| {

@@ -4,7 +4,7 @@
 //! transaction with the snapshot's header and the rest of the state, its *summary*. The Raft log has all later changes.
 //!
 //! A table stays in memory, with ordinary snapshots, until a command [moves it to disk](Table::move_to_disk).
-#![allow(missing_docs, reason = "internal")]
+#![allow(missing_docs, reason = "only this workspace uses it")]
 
 mod budget;
 mod export;
@@ -28,6 +28,10 @@ pub use self::{
     space::{Erasure, Space},
 };
 use crate::storage::{Base, Image};
+pub use crate::{
+    recovery::{RecoveredTable, recover_table},
+    storage::SeedTable,
+};
 
 /// Changes of rows by their keys, in the order in which they apply. No key is empty, or starts with the byte FF.
 pub type Rows = Vec<(ByteBuf, RowChange)>;

@@ -9,7 +9,7 @@ use std::{
     sync::Arc,
 };
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use openraft::{
     BasicNode, EntryPayload,
     type_config::alias::{EntryOf, LogIdOf, VoteOf},

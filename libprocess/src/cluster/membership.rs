@@ -261,7 +261,8 @@ impl Node {
     }
 
     /// Removes a member that is known to have ended, without waiting for its silence. A live one refutes this.
-    pub(crate) async fn remove_member(&self, member: SocketAddr) -> Result<(), ClusterError> {
+    #[doc(hidden)]
+    pub async fn remove_member(&self, member: SocketAddr) -> Result<(), ClusterError> {
         let sent = self.core.speaker().await?.send(Message::Remove(member)).await;
         sent.map_err(|_| ClusterError::NotStarted(SpawnError::ShuttingDown))
     }

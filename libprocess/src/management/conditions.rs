@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-pub use libprocess_wire::internal::condition::{Condition, Kind};
+pub use libprocess_wire::condition::{Condition, Kind};
 use parking_lot::Mutex;
 
 pub use self::monitor::{Monitor, MonitorGuard, TICK};
@@ -181,7 +181,8 @@ impl NodeCore {
 }
 
 impl Node {
-    pub(crate) fn conditions(&self) -> Conditions<'_> {
+    #[doc(hidden)]
+    pub fn conditions(&self) -> Conditions<'_> {
         self.core.conditions()
     }
 }

@@ -16,8 +16,9 @@ pub(crate) mod routes;
 
 mod availability;
 mod bodies;
-#[allow(missing_docs, reason = "internal")]
-pub(crate) mod calls;
+#[allow(missing_docs, reason = "only this workspace uses it")]
+#[doc(hidden)]
+pub mod calls;
 mod client;
 mod connection;
 mod credential;
@@ -39,9 +40,11 @@ pub(crate) mod tls;
 
 use std::{collections::BTreeMap, fmt};
 
-use libprocess_wire::internal::Nulls;
+use libprocess_wire::Nulls;
 use serde::{Deserialize, Serialize};
 
+#[doc(hidden)]
+pub use self::gateway::Gateway;
 pub use self::{
     calls::origins::OriginError,
     client::{Client, ClientError},
@@ -265,17 +268,20 @@ impl Request {
     }
 
     /// Whether the caller has its certificate from a login.
-    pub(crate) fn is_from_login(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_from_login(&self) -> bool {
         self.headers.contains_key(PEER_LOGIN)
     }
 
     /// For an enrolled caller over QUIC, when its join token or login was issued, in milliseconds since the Unix epoch.
-    pub(crate) fn peer_token_issued(&self) -> Option<u64> {
+    #[doc(hidden)]
+    pub fn peer_token_issued(&self) -> Option<u64> {
         self.headers.get(PEER_TOKEN_ISSUED)?.parse().ok()
     }
 
     /// Whether the caller is an HTTP client, and neither a node nor this program.
-    pub(crate) fn is_over_http(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_over_http(&self) -> bool {
         self.headers.contains_key(OVER_HTTP)
     }
 

@@ -13,7 +13,8 @@ pub(crate) mod enrolment;
 pub(crate) mod login;
 mod refresh;
 mod store;
-pub(crate) mod tasks;
+#[doc(hidden)]
+pub mod tasks;
 mod token;
 
 use std::{
@@ -28,6 +29,8 @@ use std::{
 use parking_lot::Mutex;
 use serde::Serialize;
 
+#[doc(hidden)]
+pub use self::enrolment::EnrolmentError;
 pub use self::{
     admission::{LOGOUT_RETENTION, is_outdated_logout, login_name, revoked_principal},
     login::{ClusterAuthority, LOGIN_LIFETIME, LoginError},

@@ -6,8 +6,8 @@ mod metrics;
 mod nodes;
 mod relations;
 pub(crate) mod types;
-#[allow(missing_docs, reason = "internal")]
-pub(crate) mod waits;
+#[allow(missing_docs, reason = "only this workspace uses it")]
+pub mod waits;
 
 use std::{
     collections::BTreeMap,

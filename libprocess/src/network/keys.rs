@@ -232,7 +232,8 @@ impl ClusterKey {
     }
 
     /// The id of the signing key, as in [`Node::cluster_key_ids`].
-    pub(crate) fn id(&self) -> io::Result<String> {
+    #[doc(hidden)]
+    pub fn id(&self) -> io::Result<String> {
         Ok(tls::enrolment::PublicKey::of_cluster(self)?[0].id())
     }
 
@@ -302,12 +303,14 @@ impl ExecutorCredential {
     }
 
     /// Encodes a credential that every process of a container may use, for an environment variable.
-    pub(crate) fn to_text(&self) -> io::Result<String> {
+    #[doc(hidden)]
+    pub fn to_text(&self) -> io::Result<String> {
         Ok(URL_SAFE_NO_PAD.encode(self.to_bytes()?))
     }
 
     /// The inverse of [`to_text`](Self::to_text).
-    pub(crate) fn from_text(text: &str) -> io::Result<ExecutorCredential> {
+    #[doc(hidden)]
+    pub fn from_text(text: &str) -> io::Result<ExecutorCredential> {
         ExecutorCredential::from_bytes(&URL_SAFE_NO_PAD.decode(text).map_err(io::Error::other)?)
     }
 
@@ -335,7 +338,8 @@ pub fn executor_credential(node: &Node, executor: &str) -> io::Result<ExecutorCr
 ///
 /// # Errors
 /// The node is not bound to an address.
-pub(crate) fn lasting_executor_credential(node: &Node, executor: &str) -> io::Result<ExecutorCredential> {
+#[doc(hidden)]
+pub fn lasting_executor_credential(node: &Node, executor: &str) -> io::Result<ExecutorCredential> {
     issue_credential(node, executor, Some(crate::time::hours(100 * 365 * 24)))
 }
 
@@ -345,6 +349,13 @@ fn issue_credential(node: &Node, executor: &str, lifetime: Option<std::time::Dur
     })?;
     let proof = issuer.executor_with_lifetime(executor, node.core.clock.since_epoch(), lifetime)?;
     Ok(ExecutorCredential { node: node.address(), executor: executor.to_owned(), proof })
+}
+
+/// The algorithms of all TLS connections. They include no post-quantum key exchange.
+#[allow(deprecated, reason = "rustls prefers a provider that takes more to build")]
+#[doc(hidden)]
+pub fn crypto_provider() -> rustls::crypto::CryptoProvider {
+    rustls::crypto::ring::default_provider()
 }
 
 #[cfg(test)]

@@ -116,7 +116,8 @@ impl Builder {
     }
 
     /// Names the flag that sets the port, for the error if the port cannot be bound. Default: `--port`.
-    pub(crate) fn port_flag(mut self, flag: impl Into<String>) -> Self {
+    #[doc(hidden)]
+    pub fn port_flag(mut self, flag: impl Into<String>) -> Self {
         self.port_flag = flag.into();
         self
     }
@@ -130,19 +131,22 @@ impl Builder {
 
     /// Uses a bound UDP socket instead of [`Builder::bind`], for example one of another network namespace. The node then
     /// serves no HTTP.
-    pub(crate) fn socket(mut self, socket: std::net::UdpSocket) -> Self {
+    #[doc(hidden)]
+    pub fn socket(mut self, socket: std::net::UdpSocket) -> Self {
         self.socket = Some(socket);
         self
     }
 
     /// Sets where the TCP sockets come from that watch peers. They must be in the network namespace of [`Builder::socket`].
-    pub(crate) fn probe_sockets(mut self, create: ProbeSockets) -> Self {
+    #[doc(hidden)]
+    pub fn probe_sockets(mut self, create: ProbeSockets) -> Self {
         self.probe_sockets = Some(create);
         self
     }
 
     /// Declares that the node opens its connections itself, and so can do without an address of its own.
-    pub(crate) fn client(mut self, path: ClientPath) -> Self {
+    #[doc(hidden)]
+    pub fn client(mut self, path: ClientPath) -> Self {
         self.identity.is_client = true;
         self.client = Some(path);
         self
@@ -194,7 +198,8 @@ impl Builder {
     }
 
     /// Like [`Builder::executor`], for a node that can get a [task certificate](crate::identity::tasks).
-    pub(crate) fn task(mut self, credential: ExecutorCredential) -> Self {
+    #[doc(hidden)]
+    pub fn task(mut self, credential: ExecutorCredential) -> Self {
         self.identity.is_task = true;
         self.role(Role::Executor).executor(credential)
     }
@@ -324,7 +329,8 @@ impl Builder {
     }
 
     /// Like [`Builder::minimal`], on a thread that other nodes share.
-    pub(crate) fn shared_thread(mut self, thread: &SharedThread) -> Self {
+    #[doc(hidden)]
+    pub fn shared_thread(mut self, thread: &SharedThread) -> Self {
         self.shared_thread = Some(thread.clone());
         self.minimal()
     }

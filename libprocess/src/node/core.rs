@@ -14,7 +14,7 @@ use std::{
 
 use libprocess_wire::{
     Address, AskError, Asked, Encode, Exported, Far, Incarnation, LetGo, Name, NodeIncarnation, Path, Pid, Protocol, Route,
-    Runtime, Scope, Term, TimerKey, Token, Wire, internal::WireTypeInternal, with_scope,
+    Runtime, Scope, Term, TimerKey, Token, Wire, with_scope,
 };
 
 use super::{Exits, Ports, ShutdownState};
@@ -123,9 +123,9 @@ impl NodeCore {
         let Parts { role, clock, engine, disk, options, leave } = parts;
         let Options { capacity, slice, when_idle, ends_with_top } = options;
         crate::runtime::panics::install_hook();
-        libprocess_wire::internal::waits::set_recorder(crate::runtime::actor::awaited::record_for_route);
+        libprocess_wire::waits::set_recorder(crate::runtime::actor::awaited::record_for_route);
         libprocess_wire::WireType::set_logger(|warning| tracing::warn!("{warning}"));
-        libprocess_wire::internal::observe_replies(message_context::on_reply);
+        libprocess_wire::observe_replies(message_context::on_reply);
         let incarnation = engine.random();
         let simulated = engine.main_worker().trace.is_some();
         let core = Arc::new_cyclic(|me| NodeCore {

@@ -143,7 +143,7 @@ impl Exits {
     }
 
     /// The reason of the latest exit of an actor with this name.
-    pub(crate) fn last_reason(&self, name: &str) -> Option<Exit> {
+    pub fn last_reason(&self, name: &str) -> Option<Exit> {
         self.ended_within(Duration::MAX).into_iter().rfind(|ended| *ended.name == *name).map(|ended| ended.why)
     }
 

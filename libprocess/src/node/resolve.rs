@@ -1,7 +1,7 @@
 //! Host names in actors' addresses.
 
 use futures_util::future::BoxFuture;
-use libprocess_wire::{Address, AddressError, internal::AddressErrorInternal};
+use libprocess_wire::{Address, AddressError};
 
 use super::Node;
 use crate::{cluster::membership::Seed, runtime::os::names::addresses_of};

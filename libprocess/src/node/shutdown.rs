@@ -431,14 +431,16 @@ impl Node {
     }
 
     /// Does [`Context::drain_at_shutdown`] for every actor that runs now. Call it just before [`Node::shut_down`].
-    pub(crate) fn drain_all_at_shutdown(&self) {
+    #[doc(hidden)]
+    pub fn drain_all_at_shutdown(&self) {
         let slots = self.core.registry.all();
         self.core.ending.drained.lock().extend(slots.iter().map(|slot| (present(&**slot), Arc::downgrade(slot))));
     }
 
     /// Lets [`Node::shut_down`] end a round trip earlier: distant peers are told of it, but need not confirm that they have read
     /// everything. It is for a program that has the replies to all its messages.
-    pub(crate) fn skip_confirmations_at_shutdown(&self) {
+    #[doc(hidden)]
+    pub fn skip_confirmations_at_shutdown(&self) {
         self.core.ending.skips_confirmations.store(true, Ordering::Relaxed);
     }
 

@@ -3,7 +3,7 @@
 pub(crate) mod awaited;
 pub(crate) mod certificate;
 pub(crate) mod context;
-#[allow(missing_docs, reason = "internal")]
+#[allow(missing_docs, reason = "only this workspace uses it")]
 pub(crate) mod history;
 pub(crate) mod lifecycle;
 pub(crate) mod message_context;

@@ -6,7 +6,8 @@
 mod queue;
 mod recent;
 mod stderr;
-pub(crate) mod subscriber;
+#[doc(hidden)]
+pub mod subscriber;
 mod tee;
 
 use std::{

@@ -13,3 +13,9 @@ pub mod process;
 pub(crate) mod random;
 pub mod signals;
 pub mod socket_owner;
+
+#[doc(hidden)]
+pub use self::files::{
+    checked_json,
+    replacement::{Durability, FileAccess, replace as replace_file, replace_via as replace_file_via},
+};

@@ -21,7 +21,7 @@ mod terminate;
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
-use libprocess_wire::{AskError, Incarnation, Name, Pid, Reply, internal::waits::Need};
+use libprocess_wire::{AskError, Incarnation, Name, Pid, Reply, waits::Need};
 
 use self::{
     children::Child,
@@ -102,7 +102,8 @@ impl SupervisorBuilder {
     }
 
     /// Starts the supervisor and its children on the thread that serves inspection. They must never block.
-    pub(crate) fn on_runtime_thread(mut self) -> Self {
+    #[doc(hidden)]
+    pub fn on_runtime_thread(mut self) -> Self {
         self.placement = Placement::Runtime;
         self
     }
@@ -286,7 +287,8 @@ impl<A: Actor> NewChild<A> {
 
     /// Runs the actor on the thread that receives the node's datagrams, which saves each remote message a thread switch. Its
     /// handlers must be short.
-    pub(crate) fn on_network_thread(mut self) -> Self {
+    #[doc(hidden)]
+    pub fn on_network_thread(mut self) -> Self {
         self.policy.placement = Placement::Network;
         self
     }

@@ -158,7 +158,7 @@ impl<A: Durable> Context<A> {
         let Written { should_compact, converted } = written?;
         // Apply what a recovery would, since a conversion may drop a field.
         if let Some(converted) = converted {
-            let decoded = converted.iter().map(|(version, bytes)| libprocess_wire::internal::decode(*version, bytes));
+            let decoded = converted.iter().map(|(version, bytes)| libprocess_wire::WireType::decode(*version, bytes));
             let decoded: Result<_, _> = decoded.collect();
             events = decoded.map_err(|why| JournalError::Event(self.name().clone(), why.to_string()))?;
         }

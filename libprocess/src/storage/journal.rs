@@ -20,17 +20,20 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
-use libprocess_wire::{Name, Pid, Reply, WireType, internal::layout::Layouts};
+use libprocess_wire::{Name, Pid, Reply, WireType, layout::Layouts};
 
-pub(crate) mod batches;
+#[doc(hidden)]
+pub mod batches;
 pub mod contents;
 mod folder;
 mod format;
-pub(crate) mod layouts;
+#[doc(hidden)]
+pub mod layouts;
 mod recall;
 mod retry;
-#[allow(missing_docs, reason = "internal")]
-pub(crate) mod watermark;
+#[allow(missing_docs, reason = "only this workspace uses it")]
+#[doc(hidden)]
+pub mod watermark;
 
 pub use folder::JournalError;
 pub(crate) use folder::Stored;

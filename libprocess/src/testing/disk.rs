@@ -59,7 +59,8 @@ impl DiskFaults {
     ///
     /// # Panics
     /// If the file does not exist.
-    pub(crate) fn damage(&self, path: &Path) -> String {
+    #[doc(hidden)]
+    pub fn damage(&self, path: &Path) -> String {
         self.faults.note("damaged files");
         self.disk.damage(path)
     }

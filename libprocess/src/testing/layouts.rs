@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path};
 
-use libprocess_wire::{Wire, WireType, internal::WireTypeInternal};
+use libprocess_wire::{Wire, WireType};
 
 use crate::storage::journal::layouts;
 

@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use libprocess::internal::HANG_TIMEOUT;
+use libprocess::testing::HANG_TIMEOUT;
 
 pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(future)

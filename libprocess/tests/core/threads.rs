@@ -11,7 +11,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use libprocess::{Overflow, internal::HANG_TIMEOUT, prelude::*, testing::Probe};
+use libprocess::{
+    Overflow,
+    prelude::*,
+    testing::{HANG_TIMEOUT, Probe},
+};
 
 use crate::{
     kit::*,

@@ -4,11 +4,11 @@ use std::{sync::mpsc, time::Duration};
 
 use libprocess::{
     Durable,
-    internal::waits::{self, Cause, Explanation, Graph},
     keys::ClusterKey,
     membership::Seed,
     prelude::*,
     testing::{Sim, record, seeds, simulate},
+    waits::{self, Cause, Explanation, Graph},
 };
 
 use crate::{

@@ -14,7 +14,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use libprocess::{internal::HANG_TIMEOUT, prelude::*};
+use libprocess::{prelude::*, testing::HANG_TIMEOUT};
 
 const ROLE: &str = "LIBPROCESS_TEST_ROLE";
 

@@ -1,6 +1,6 @@
 //! Two processes in network namespaces of their own, whose link is taken down and up again.
 
-use libprocess::{internal::HANG_TIMEOUT, testing::skip};
+use libprocess::testing::{HANG_TIMEOUT, skip};
 
 use super::*;
 

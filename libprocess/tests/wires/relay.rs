@@ -14,7 +14,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use libprocess::internal::HANG_TIMEOUT;
+use libprocess::testing::HANG_TIMEOUT;
 
 use super::*;
 

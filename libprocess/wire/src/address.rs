@@ -118,7 +118,8 @@ pub struct AddressError {
 }
 
 impl AddressError {
-    pub(crate) fn new(text: &str, why: &'static str) -> Self {
+    #[doc(hidden)]
+    pub fn new(text: &str, why: &'static str) -> Self {
         AddressError { text: text.to_owned(), why }
     }
 }

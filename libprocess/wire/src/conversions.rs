@@ -90,7 +90,7 @@ pub(crate) struct Up {
 }
 
 /// A conversion to an older version.
-#[allow(missing_docs, reason = "internal")]
+#[allow(missing_docs, reason = "only this workspace uses it")]
 pub struct Down {
     pub older: &'static WireType,
     /// Takes the encoding of the current version.

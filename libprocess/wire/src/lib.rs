@@ -13,17 +13,17 @@
 
 pub mod address;
 pub mod codec;
-#[allow(missing_docs, reason = "internal")]
-mod condition;
+#[allow(missing_docs, reason = "only this workspace uses it")]
+#[doc(hidden)]
+pub mod condition;
 mod conversions;
 mod error;
 #[doc(hidden)]
-pub mod internal;
-mod layout;
+pub mod layout;
 pub mod lock;
 #[cfg(test)]
 mod mutations;
-#[allow(missing_docs, reason = "internal")]
+#[allow(missing_docs, reason = "only this workspace uses it")]
 mod nulls;
 mod oneshot;
 mod pid;
@@ -31,9 +31,11 @@ pub mod primitives;
 mod reply;
 mod scope;
 mod subject;
-mod units;
-#[allow(missing_docs, reason = "internal")]
-mod waits;
+#[doc(hidden)]
+pub mod units;
+#[allow(missing_docs, reason = "only this workspace uses it")]
+#[doc(hidden)]
+pub mod waits;
 mod wire_type;
 
 pub use address::{Address, AddressError, Incarnation, Name, NodeIncarnation};
@@ -46,6 +48,16 @@ pub use scope::{Asked, Exported, Scope, enter_scope, with_scope};
 pub use subject::Subject;
 pub use wire_type::WireType;
 
+#[doc(hidden)]
+pub use conversions::{Down, Unconverted};
+#[doc(hidden)]
+pub use nulls::Nulls;
+#[doc(hidden)]
+pub use reply::{
+    json::{JsonReply, with_json_reply},
+    observe_replies,
+    relayed::{EncodedReply, relay},
+};
 use serde::{Serialize, de::DeserializeOwned};
 
 /// A type that can cross the network, or be stored. With `libprocess`, derive it:

@@ -154,7 +154,8 @@ impl<T: Send + 'static> Reply<T> {
     }
 
     /// Like [`Reply::pair`], for a request whose message has this deadline.
-    pub(crate) fn pair_until(deadline: Option<Duration>) -> (Reply<T>, Answer<T>) {
+    #[doc(hidden)]
+    pub fn pair_until(deadline: Option<Duration>) -> (Reply<T>, Answer<T>) {
         let shot = OneShot::new(deadline);
         (Reply::new(Port::Local(shot.clone())), Answer::of(shot))
     }

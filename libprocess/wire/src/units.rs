@@ -25,7 +25,7 @@ pub fn split(text: &str) -> (&str, &str) {
 
 /// Why a text is no quantity.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[allow(missing_docs, reason = "internal")]
+#[allow(missing_docs, reason = "only this workspace uses it")]
 pub enum QuantityError {
     #[error("it does not begin with a number")]
     NoNumber,

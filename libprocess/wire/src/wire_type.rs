@@ -59,7 +59,8 @@ impl WireType {
     }
 
     /// Like [`WireType::of`], without the cache.
-    pub(crate) fn describe<M: Wire>() -> WireType {
+    #[doc(hidden)]
+    pub fn describe<M: Wire>() -> WireType {
         let conversions = M::conversions();
         WireType {
             name: M::NAME,
@@ -146,17 +147,20 @@ impl WireType {
 /// For the runtime.
 impl WireType {
     #[inline]
-    pub(crate) fn protocol(&self) -> Protocol {
+    #[doc(hidden)]
+    pub fn protocol(&self) -> Protocol {
         (self.name, self.version)
     }
 
     /// Sets the function that logs the warnings of [`WireType::layout`]. Only the first call has an effect.
-    pub(crate) fn set_logger(warn: fn(&str)) {
+    #[doc(hidden)]
+    pub fn set_logger(warn: fn(&str)) {
         WARN.get_or_init(|| warn);
     }
 
     /// The layout. If it cannot be traced, or only in part, the first call logs a warning.
-    pub(crate) fn layout(&self) -> Result<&Arc<Layout>, &LayoutError> {
+    #[doc(hidden)]
+    pub fn layout(&self) -> Result<&Arc<Layout>, &LayoutError> {
         let trace = || {
             self.trace_layout().map_err(|cause| {
                 let error = format!("cannot detect changes of `{}` ({}): {cause}", self.rust_name, self.name);
@@ -170,19 +174,22 @@ impl WireType {
     }
 
     /// Why the codec cannot read some values of the type, if that is so.
-    pub(crate) fn defect(&self) -> Option<String> {
+    #[doc(hidden)]
+    pub fn defect(&self) -> Option<String> {
         let defect = (self.trace)().ok()?.defect?;
         Some(format!("some values of `{}` cannot be decoded: {defect}", self.rust_name))
     }
 
     /// The conversions to older versions, newest first.
     #[inline]
-    pub(crate) fn downs(&self) -> &[Down] {
+    #[doc(hidden)]
+    pub fn downs(&self) -> &[Down] {
         &self.downs
     }
 
     /// The conversion for readers of an older version: the newest that they read, or else the oldest.
-    pub(crate) fn down_to(&self, version: u16) -> Option<&Down> {
+    #[doc(hidden)]
+    pub fn down_to(&self, version: u16) -> Option<&Down> {
         if version >= self.version {
             return None;
         }
@@ -190,12 +197,14 @@ impl WireType {
     }
 
     /// Whether `version` is the current one, or has a conversion to it.
-    pub(crate) fn accepts(&self, version: u16) -> bool {
+    #[doc(hidden)]
+    pub fn accepts(&self, version: u16) -> bool {
         version == self.version || self.up(version).is_some()
     }
 
     /// Checks a sender's version, and its layout if it has declared one.
-    pub(crate) fn check_sent(&self, version: u16, layout: Option<&Layout>) -> Result<(), LayoutError> {
+    #[doc(hidden)]
+    pub fn check_sent(&self, version: u16, layout: Option<&Layout>) -> Result<(), LayoutError> {
         if !self.accepts(version) {
             let fix = if version < self.version {
                 format!("upgrade the sender, or convert version {version} with `up` in Wire::conversions")
@@ -214,13 +223,15 @@ impl WireType {
     }
 
     /// Checks stored data of this or an older version against the layouts that the store has for that version.
-    pub(crate) fn check_stored(&self, version: u16, stored: &Layouts) -> Result<(), LayoutError> {
+    #[doc(hidden)]
+    pub fn check_stored(&self, version: u16, stored: &Layouts) -> Result<(), LayoutError> {
         stored.of(self.name, version).try_for_each(|layout| self.check_layout(version, layout))
     }
 
     /// Decodes checked data of any version. Without a conversion, it is read as the current version.
     #[inline]
-    pub(crate) fn decode<M: Wire>(version: u16, bytes: &[u8]) -> Result<M, CodecError> {
+    #[doc(hidden)]
+    pub fn decode<M: Wire>(version: u16, bytes: &[u8]) -> Result<M, CodecError> {
         if version != M::VERSION
             && let Some(up) = Self::of::<M>().up(version)
         {
@@ -230,7 +241,8 @@ impl WireType {
     }
 
     /// Like [`WireType::decode`], but returns the encoding of the current version.
-    pub(crate) fn transcode<'a>(&self, version: u16, bytes: &'a [u8]) -> Result<Cow<'a, [u8]>, CodecError> {
+    #[doc(hidden)]
+    pub fn transcode<'a>(&self, version: u16, bytes: &'a [u8]) -> Result<Cow<'a, [u8]>, CodecError> {
         match self.up(version) {
             Some(up) => (up.transcode)(bytes).map(Cow::Owned),
             None => Ok(Cow::Borrowed(bytes)),

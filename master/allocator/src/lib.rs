@@ -34,8 +34,6 @@ pub mod explain;
 mod faults;
 mod filters;
 mod framework;
-#[doc(hidden)]
-pub mod internal;
 mod ledger;
 mod maintenance;
 mod metrics;

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use libprocess::{Role, Sender, internal::collections::LookupMap};
+use libprocess::{Role, Sender, collections::LookupMap};
 use mesos_access::messages::watch_interval;
 
 /// Clones share their state. Times are on the node's clock.

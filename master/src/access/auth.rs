@@ -4,11 +4,10 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use futures_util::future::BoxFuture;
 use libprocess::http::{Request, Response};
-use libprocess::internal::RequestInternal;
 use mesos_access::acl::Action;
-use mesos_access::internal::{ApproverInternal, check_password_is_current};
 use mesos_access::passwords::Refusal;
 use mesos_access::security::Security;
+use mesos_access::security::check_password_is_current;
 use mesos_access::{Approver, Caller};
 use mesos_protocol::roles::Role;
 use serde::Deserialize;

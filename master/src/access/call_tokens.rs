@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use libprocess::time::millis;
 use libprocess::wire::address::escape;
-use mesos_access::internal::call_tokens::CallToken;
+use mesos_access::call_tokens::CallToken;
 use mesos_protocol::{messages::state::Write, roles::Role};
 use serde::{Deserialize, Serialize};
 

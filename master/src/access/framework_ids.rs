@@ -13,7 +13,7 @@
 
 use std::collections::BTreeMap;
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use mesos_access::Caller;
 use mesos_protocol::ids::{FrameworkId, UpdateUuid};
 use serde::{Deserialize, Serialize};

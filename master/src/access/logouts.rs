@@ -8,7 +8,6 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use libprocess::http::{Request, Response};
 use libprocess::identity::{LOGOUT_RETENTION, Revocations, is_outdated_logout, login_name, revoked_principal};
-use libprocess::internal::RequestInternal;
 use mesos_access::security::audit;
 use mesos_protocol::messages::state::Write;
 use serde::Deserialize;

@@ -10,10 +10,10 @@ use futures_util::future::{BoxFuture, ready};
 use futures_util::lock::{Mutex, MutexGuard};
 use libprocess::http::{Credential, Response};
 use libprocess::identity::LoginError;
-use libprocess::{Node, Role, Sender, internal::NodeInternal};
+use libprocess::{Node, Role, Sender};
 use mesos_access::passwords::{Logins, PASSWORD_MAX, Refusal, Verdict};
 use mesos_access::{Approver, Caller, messages};
-use mesos_protocol::internal::schedulers::StackScheduler;
+use mesos_protocol::messages::schedulers::StackScheduler;
 use ring::rand::{SecureRandom, SystemRandom};
 
 use super::users::PasswordHash;

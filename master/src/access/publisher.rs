@@ -6,9 +6,8 @@ use std::time::Duration;
 
 use libprocess::{
     Reply, Role, Sender,
-    internal::collections::{Collect, LookupMap},
+    collections::{Collect, LookupMap},
 };
-use mesos_access::internal::SecurityInternal;
 use mesos_access::messages::{Update, Version, Watched, watch_interval};
 use mesos_access::policy::{Policy, User};
 use mesos_access::security::Security;

@@ -7,15 +7,10 @@ use libprocess::{
     Node,
     http::{Request, Response},
 };
-use mesos_access::{
-    Approver, Caller,
-    internal::{ApproverInternal, shares::Capacity},
-    policy::Grant,
-    security::audit,
-};
-use mesos_protocol::{
-    internal::schedulers::{StackScheduler, split_namespace},
-    messages::state::MAX_NAMESPACES,
+use mesos_access::{Approver, Caller, policy::Grant, security::audit, shares::Capacity};
+use mesos_protocol::messages::{
+    schedulers::{StackScheduler, split_namespace},
+    state::MAX_NAMESPACES,
 };
 use serde::Deserialize;
 use serde_json::json;

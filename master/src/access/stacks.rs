@@ -10,8 +10,11 @@ use libprocess::{
 use mesos_access::{Approver, Workload, acl::Action, security::audit};
 use mesos_protocol::{
     framework::FrameworkInfo,
-    internal::{labels::FrameworkLabel, schedulers::StackScheduler},
-    messages::state::{MAX_BATCH_BYTES, MAX_NAME_BYTES, Write},
+    labels::FrameworkLabel,
+    messages::{
+        schedulers::StackScheduler,
+        state::{MAX_BATCH_BYTES, MAX_NAME_BYTES, Write},
+    },
     roles::Role,
 };
 use serde::Deserialize;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use futures_util::future::BoxFuture;
 use libprocess::http::{Request, Response};
-use libprocess::{Role, internal::collections::Collect};
+use libprocess::{Role, collections::Collect};
 use mesos_access::policy::{Grant, User};
 use mesos_access::security::{Security, audit};
 use serde::Deserialize;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use libprocess::{identity::check_principal, internal::collections::Collect};
+use libprocess::{collections::Collect, identity::check_principal};
 use mesos_access::policy::{Grant, User};
 use serde::{Deserialize, Serialize};
 
@@ -218,7 +218,7 @@ fn check_grants(user: &User) -> Result<(), String> {
     for grant in user.grants() {
         if let Grant::Reader { topic } | Grant::Writer { topic } = &grant
             && topic != "*"
-            && !mesos_access::internal::is_topic(topic.strip_suffix('*').unwrap_or(topic))
+            && !mesos_access::policy::is_topic(topic.strip_suffix('*').unwrap_or(topic))
         {
             return Err(format!(
                 "{topic:.250?} is not a topic; use up to 200 ASCII letters, digits or characters from -_. and optionally a final *"

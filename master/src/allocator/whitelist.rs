@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use libprocess::{Node, internal::collections::Collect};
+use libprocess::{Node, collections::Collect};
 
 /// Reads one host name per line.
 pub(crate) async fn read(node: Node, path: PathBuf) -> Result<BTreeSet<String>, String> {

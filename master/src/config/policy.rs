@@ -32,7 +32,7 @@ pub(crate) struct PolicyFlags {
 
     /// Conditions in spite of which agents are offered: disk_full, disk_failing, disk_stalled, clock_wrong or actor_stuck.
     #[arg(long, env = "MESOS_IGNORED_AGENT_CONDITIONS", value_name = "CONDITIONS", value_delimiter = ',')]
-    pub(crate) ignored_agent_conditions: Vec<libprocess::internal::conditions::Kind>,
+    pub(crate) ignored_agent_conditions: Vec<libprocess::conditions::Kind>,
 
     /// Kill tasks of roles above their quota guarantee when a role below its guarantee wants offers.
     #[arg(long, env = "MESOS_REVOCATION", value_name = "BOOL", default_value_t = false,
@@ -41,7 +41,7 @@ pub(crate) struct PolicyFlags {
 
     /// The masters' region and zone: REGION/ZONE, or the JSON of a DomainInfo. Agents of other regions are offered only to
     /// frameworks with the capability REGION_AWARE.
-    #[arg(long, env = "MESOS_DOMAIN", value_name = "DOMAIN", value_parser = mesos_v1::internal::parse_domain)]
+    #[arg(long, env = "MESOS_DOMAIN", value_name = "DOMAIN", value_parser = mesos_v1::convert::parse_domain)]
     pub(crate) domain: Option<Domain>,
 
     /// Refuse agents without --domain.

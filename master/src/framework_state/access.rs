@@ -2,10 +2,10 @@
 
 use libprocess::{Node, Role, Sender};
 use mesos_access::Caller;
-use mesos_access::internal::{ApproverInternal, balancers};
+use mesos_access::balancers;
 use mesos_http::acl::{Action, Approver};
 use mesos_http::security::Security;
-use mesos_protocol::internal::schedulers::StackScheduler;
+use mesos_protocol::messages::schedulers::StackScheduler;
 use mesos_protocol::messages::state::{Request, StateError};
 
 use super::owners::{Client, only_reads_or_deletes};

@@ -1,8 +1,8 @@
 //! Keeps principals to their own namespaces, and other frameworks out of what a member has written.
 
-use mesos_access::internal::{balancers, shares::Capacity};
+use mesos_access::{balancers, shares::Capacity};
 use mesos_protocol::ids::FrameworkId;
-use mesos_protocol::internal::schedulers::StackScheduler;
+use mesos_protocol::messages::schedulers::StackScheduler;
 use mesos_protocol::messages::state::{MAX_NAMESPACES, MAX_TOTAL_BYTES, Request, StateError};
 
 use crate::access::framework_ids::Stamp;

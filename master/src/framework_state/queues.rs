@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use mesos_access::internal::shares::{Slot, Slots};
+use mesos_access::shares::{Slot, Slots};
 use mesos_protocol::messages::state::StateError;
 
 use super::data::{Action, Operation, Outcome};

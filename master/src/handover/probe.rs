@@ -6,7 +6,6 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use libprocess::internal::{NodeInternal, within};
 use libprocess::prelude::*;
 use mesos_protocol::messages::master_agent::ToAgent;
 
@@ -73,7 +72,7 @@ async fn request_sample(node: &Node, master: &str, min_agents: u64) -> Option<Sa
     for address in addresses_of(node, master).await.ok()? {
         // Unlike a message, this leaves no dead letter at a master of an older release.
         let connect = node.connect::<Probe>(Address::new(ACTOR, address).to_string());
-        if let Some(Ok(pid)) = within(node, MASTER_TIMEOUT, connect).await {
+        if let Some(Ok(pid)) = node.within(MASTER_TIMEOUT, connect).await {
             return pid.ask(|reply| Probe { min_agents, reply }, MASTER_TIMEOUT).await.ok()?;
         }
     }
@@ -84,7 +83,7 @@ async fn request_sample(node: &Node, master: &str, min_agents: u64) -> Option<Sa
 async fn answering(node: &Node, agents: &[SocketAddr]) -> Vec<SocketAddr> {
     let probes = agents.iter().map(|agent| async move {
         let connect = node.connect::<ToAgent>(Address::new("agent", *agent).to_string());
-        within(node, AGENT_TIMEOUT, connect).await?.ok()?;
+        node.within(AGENT_TIMEOUT, connect).await?.ok()?;
         Some(*agent)
     });
     join_all(probes).await.into_iter().flatten().collect()

@@ -4,7 +4,6 @@
 
 use std::time::Duration;
 
-use libprocess::internal::NodeInternal;
 use libprocess::prelude::*;
 use mesos_protocol::messages::state::Write;
 

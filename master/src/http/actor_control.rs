@@ -8,8 +8,6 @@ use std::time::Duration;
 
 use libprocess::Node;
 use libprocess::http::{Request, Response};
-use libprocess::internal::NodeInternal;
-use libprocess::internal::RequestInternal;
 use mesos_access::Approver;
 use mesos_access::security::audit;
 use serde::Deserialize;

@@ -10,7 +10,6 @@ use std::time::Duration;
 use libprocess::http::{self, Response, Writer};
 use libprocess::metrics::Gauge;
 use libprocess::prelude::*;
-use mesos_access::internal::ApproverInternal;
 use mesos_http::acl::Approver;
 use mesos_http::model::Detail;
 use mesos_v1::Encoding;

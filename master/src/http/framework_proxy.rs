@@ -14,7 +14,6 @@ use libprocess::Node;
 use libprocess::http::{Request, Response};
 use libprocess::wire::address::escape;
 use mesos_access::Caller;
-use mesos_access::internal::CallerInternal;
 use serde::Deserialize;
 use serde_json::{Value, json};
 

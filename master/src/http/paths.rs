@@ -3,8 +3,8 @@
 //! Actors register routes under `/master`. Every other spelling is an alias, so one firewall rule covers them all, and a
 //! follower redirects them all through its `/master` route.
 
-use libprocess::{Node, internal::calls};
-use mesos_protocol::internal::task_nodes::MASTER_CALL_ROUTE;
+use libprocess::{Node, http::calls};
+use mesos_protocol::messages::task_nodes::MASTER_CALL_ROUTE;
 
 pub(crate) const API: &str = "/master/api/v1";
 pub(crate) const KILL: &str = "/master/kill";

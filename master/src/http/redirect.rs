@@ -3,7 +3,6 @@
 use std::fmt::Display;
 
 use libprocess::http::{Request, Response};
-use libprocess::internal::RequestInternal;
 use libprocess::wire::address::escape;
 use libprocess_raft::Status;
 

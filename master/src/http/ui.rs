@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use libprocess::http::{Request, Response};
 use libprocess::ui::{Asset, Listing, Ui};
-use libprocess::{Node, Role, internal::collections::Collect, ui_assets};
+use libprocess::{Node, Role, collections::Collect, ui_assets};
 use mesos_protocol::agent::Domain;
 use mesos_protocol::framework::FrameworkInfo;
 use serde_json::{Value, json};
@@ -60,11 +60,7 @@ const ASSETS: &[Asset] = ui_assets![
 /// Serves the pages on this master, whether or not it leads.
 pub(crate) fn serve_pages(node: &Node, replica: Replica) {
     let masters = move |_: &Node| replica.status().members.into_iter().map(|member| member.address).collect();
-    let shared = [
-        mesos_protocol::internal::UI_NAVIGATION,
-        mesos_protocol::internal::UI_FAILOVER,
-        mesos_protocol::internal::UI_TASK_NODES,
-    ];
+    let shared = [mesos_protocol::ui::NAVIGATION, mesos_protocol::ui::FAILOVER, mesos_protocol::ui::TASK_NODES];
     Ui::new("cluster/main.js", ASSETS.iter().copied().chain(shared)).peers(masters).serve(node);
 }
 

@@ -1,7 +1,7 @@
 //! Limits an agent's resources and unacknowledged operations, so that its report fits in one message. In a cluster with users,
 //! each team gets a share of these limits.
 
-use mesos_access::internal::shares::Capacity;
+use mesos_access::shares::Capacity;
 use mesos_protocol::operation::Operation;
 use mesos_protocol::resources::{Resource, Resources};
 

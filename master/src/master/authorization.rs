@@ -8,7 +8,7 @@ use mesos_protocol::agent::AgentInfo;
 use mesos_protocol::executor::ExecutorInfo;
 use mesos_protocol::framework::FrameworkInfo;
 use mesos_protocol::ids::FrameworkId;
-use mesos_protocol::internal::schedulers::StackScheduler;
+use mesos_protocol::messages::schedulers::StackScheduler;
 use mesos_protocol::resources::{ReservationKind, Resource};
 use mesos_protocol::roles::Role;
 use mesos_protocol::task::{Task, TaskInfo};

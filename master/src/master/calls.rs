@@ -1,6 +1,6 @@
 //! Less common scheduler calls: UPDATE_FRAMEWORK, MESSAGE, SHUTDOWN and REQUEST.
 
-use libprocess::{Address, internal::collections::Collect};
+use libprocess::{Address, collections::Collect};
 use mesos_protocol::constraints::OfferConstraints;
 use mesos_protocol::framework::FrameworkInfo;
 use mesos_protocol::ids::{AgentId, ExecutorId, FrameworkId};

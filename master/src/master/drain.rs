@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use libprocess::{Address, internal::collections::Collect};
+use libprocess::{Address, collections::Collect};
 use mesos_protocol::agent::AgentInfo;
 use mesos_protocol::ids::AgentId;
-use mesos_protocol::internal::labels::{COOPERATIVE, TaskLabel};
+use mesos_protocol::labels::{COOPERATIVE, TaskLabel};
 use mesos_protocol::messages::{master_agent, operations};
 use mesos_protocol::status::Reason;
 

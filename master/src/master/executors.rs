@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use libprocess::{Address, internal::collections::Collect};
-use mesos_access::internal::HasSecrets;
+use libprocess::{Address, collections::Collect};
+use mesos_access::secrets::HasSecrets;
 use mesos_protocol::executor::ExecutorInfo;
 use mesos_protocol::ids::{AgentId, FrameworkId};
 use mesos_protocol::messages::executors::{RunId, ToAgent};

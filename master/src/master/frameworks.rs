@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use libprocess::{Address, internal::collections::Collect};
+use libprocess::{Address, collections::Collect};
 use mesos_protocol::constraints::OfferConstraints;
 use mesos_protocol::framework::FrameworkInfo;
 use mesos_protocol::ids::{AgentId, FrameworkId, OfferId};
-use mesos_protocol::internal::labels::FrameworkLabel;
+use mesos_protocol::labels::FrameworkLabel;
 use mesos_protocol::messages::master_agent::ToAgent;
 use mesos_protocol::messages::master_scheduler::{FRAMEWORK_REMOVED, ToScheduler};
 use mesos_protocol::roles::Role;

@@ -3,9 +3,9 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use libprocess::internal::conditions::{Condition, Kind};
+use libprocess::conditions::{Condition, Kind};
 use mesos_protocol::ids::AgentId;
-use mesos_protocol::internal::conditions::REPORT_INTERVAL;
+use mesos_protocol::messages::conditions::REPORT_INTERVAL;
 
 use super::{Effect, Master, Timer};
 use crate::allocator::Fact;

@@ -5,9 +5,9 @@
 
 use std::sync::Arc;
 
-use libprocess::internal::collections::LookupMap;
-use mesos_access::internal::Values;
-use mesos_module::internal::{Launch, Queue, Refusal, Verdict, Waiting};
+use libprocess::collections::LookupMap;
+use mesos_access::secrets::Values;
+use mesos_module::{Launch, Queue, Refusal, Verdict, Waiting};
 use mesos_protocol::ids::{AgentId, ExecutorId, FrameworkId};
 use mesos_protocol::messages::executors::RunId;
 use mesos_protocol::task::Task;

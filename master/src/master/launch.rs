@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use mesos_access::internal::{HasSecrets, Values, messages as secrets};
-use mesos_module::internal::{Launch, is_same_executor};
+use mesos_access::secrets::{HasSecrets, Values, messages as secrets};
+use mesos_module::{Launch, is_same_executor};
 use mesos_protocol::executor::ExecutorInfo;
 use mesos_protocol::ids::{AgentId, FrameworkId, TaskId};
 use mesos_protocol::messages::executors;

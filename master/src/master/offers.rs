@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 use std::time::Duration;
 
-use libprocess::{Address, internal::collections::Collect};
+use libprocess::{Address, collections::Collect};
 use mesos_protocol::attributes::Attribute;
 use mesos_protocol::ids::{FrameworkId, OfferId};
-use mesos_protocol::internal::labels::FrameworkLabel;
+use mesos_protocol::labels::FrameworkLabel;
 use mesos_protocol::messages::master_scheduler::ToScheduler;
 use mesos_protocol::offer::{Filters, Offer};
 use mesos_protocol::resources::Resource;

@@ -1,6 +1,6 @@
 //! Tracks operations from the agent's report to the framework's acknowledgement.
 
-use libprocess::{Address, codec, internal::collections::Collect};
+use libprocess::{Address, codec, collections::Collect};
 use mesos_protocol::ids::{AgentId, FrameworkId, OperationId, UpdateUuid};
 use mesos_protocol::messages::master_scheduler::ToScheduler;
 use mesos_protocol::messages::operations::{Command, Position, Record, Report, ToAgent};

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use libprocess::{Address, internal::collections::Collect};
+use libprocess::{Address, collections::Collect};
 use mesos_protocol::ids::{AgentId, FrameworkId, TaskId};
 use mesos_protocol::messages::master_scheduler::ToScheduler;
 use mesos_protocol::status::{Reason, Source, TaskState, TaskStatus};

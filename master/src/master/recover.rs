@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use libprocess::internal::collections::LookupMap;
+use libprocess::collections::LookupMap;
 use mesos_allocator::Subscription;
 use mesos_protocol::ids::{AgentId, Term};
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use libprocess::{Address, internal::collections::Collect};
+use libprocess::{Address, collections::Collect};
 use mesos_allocator::AgentFacts;
 use mesos_protocol::agent::AgentInfo;
 use mesos_protocol::executor::ExecutorInfo;

@@ -1,13 +1,10 @@
 //! Resolves the references of a launch. The values go to the agent, and are not kept.
 
-use mesos_access::{
-    internal::{HasSecrets, Place, Values},
-    secrets::SecretName,
-};
+use mesos_access::secrets::{HasSecrets, Place, SecretName, Values};
+use mesos_protocol::SecretUrl;
 use mesos_protocol::container::Secret;
 use mesos_protocol::executor::ExecutorInfo;
 use mesos_protocol::ids::AgentId;
-use mesos_protocol::internal::SecretUrl;
 use mesos_protocol::roles::Role;
 use mesos_protocol::status::{Reason, TaskState};
 use mesos_protocol::task::TaskInfo;

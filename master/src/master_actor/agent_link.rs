@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 
 use libprocess::prelude::*;
 use libprocess::{CapacityNotice, Outbox};
-use mesos_access::internal::messages as secrets;
-use mesos_access::internal::shares::{Slot, Slots};
+use mesos_access::secrets::messages as secrets;
+use mesos_access::shares::{Slot, Slots};
 use mesos_protocol::ids::{AgentId, FrameworkId};
 use mesos_protocol::messages::{executors, master_agent, operations};
 

@@ -7,9 +7,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use libprocess::internal::NodeInternal;
 use libprocess::prelude::*;
-use mesos_protocol::internal::Invitation;
+use mesos_protocol::messages::Invitation;
 
 use super::{Leader, Message};
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use libprocess::prelude::*;
-use libprocess::{CapacityNotice, Outbox, internal::collections::LookupMap};
+use libprocess::{CapacityNotice, Outbox, collections::LookupMap};
 use mesos_allocator::InverseAnswer;
 use mesos_protocol::constraints::OfferConstraints;
 use mesos_protocol::executor::ExecutorInfo;

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use libprocess::prelude::*;
 use libprocess::{
+    collections::{Collect, LookupMap},
     http::{Access, Request, Response},
-    internal::collections::{Collect, LookupMap},
 };
 use mesos_access::Approver;
-use mesos_access::internal::shares::{Slot, Slots};
+use mesos_access::shares::{Slot, Slots};
 use mesos_allocator::{Allocator, Error};
 use mesos_http::legacy::jsonp;
 use mesos_v1::Encoding;

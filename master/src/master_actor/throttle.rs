@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use libprocess::metrics::{Counter, Metrics};
 use libprocess::prelude::*;
-use libprocess::{http::Response, internal::collections::LookupMap};
+use libprocess::{collections::LookupMap, http::Response};
 use mesos_http::security::{Limit, RateLimits};
 use mesos_protocol::ids::FrameworkId;
 

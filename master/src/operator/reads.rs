@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use libprocess::{
+    collections::Collect,
     http::{Request, Response},
-    internal::collections::Collect,
 };
 use mesos_allocator::{Allocator, InverseAnswer, Question};
 use mesos_http::acl::{Action, Approver};

@@ -6,12 +6,11 @@
 use libprocess::{
     Node, Role,
     http::{Request, Response},
-    internal::NodeInternal,
 };
 use mesos_access::{Approver, Caller, acl::Action};
-use mesos_protocol::internal::{
+use mesos_protocol::{
     labels::FrameworkLabel,
-    schedulers::{Location, StackScheduler},
+    messages::schedulers::{Location, StackScheduler},
 };
 
 use crate::state::{Framework, State};

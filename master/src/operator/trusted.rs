@@ -6,12 +6,12 @@ use std::collections::BTreeSet;
 
 use libprocess::http::{Request, Response};
 use libprocess::wire::address::escape;
-use libprocess::{Node, Role, internal::NodeInternal};
+use libprocess::{Node, Role};
 use mesos_access::acl::Action;
 use mesos_access::security::Security;
 use mesos_access::{Approver, Caller};
 use mesos_protocol::ids::FrameworkId;
-use mesos_protocol::internal::labels::FrameworkLabel;
+use mesos_protocol::labels::FrameworkLabel;
 use serde_json::{Value, json};
 
 use crate::http::framework_proxy;

@@ -7,7 +7,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use mesos_allocator::QuotaConfig;
 use mesos_protocol::agent::Unavailability;
 use mesos_protocol::ids::AgentId;

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use libprocess::metrics::{Counter, Gauge, Timer};
 use libprocess::prelude::*;
 use libprocess::time::hours;
-use libprocess::{codec, internal::collections::Collect};
+use libprocess::{codec, collections::Collect};
 use libprocess_raft::Error;
 use mesos_protocol::ids::{AgentId, ClusterId, UpdateUuid};
 

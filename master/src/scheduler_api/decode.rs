@@ -26,7 +26,7 @@ pub(super) fn call(request: &Request) -> Result<Decoded, Response> {
         // Schedulers expect TASK_ERROR for an invalid task, and many ignore the response to ACCEPT.
         Err(_) if kind == call::Type::Accept => {
             let mut call: Call = mesos_http::parse(request)?;
-            invalid_tasks = mesos_v1::internal::remove_invalid_tasks(&mut call);
+            invalid_tasks = mesos_v1::convert::remove_invalid_tasks(&mut call);
             ToMaster::try_from(call)
         }
         converted => converted,

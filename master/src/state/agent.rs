@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use libprocess::{Address, internal::conditions::Condition};
+use libprocess::{Address, conditions::Condition};
 use mesos_allocator::InverseStatus;
 use mesos_protocol::agent::{AgentInfo, Unavailability};
 use mesos_protocol::executor::ExecutorInfo;

@@ -3,18 +3,20 @@
 use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
 use libprocess::{
-    http::{Request, Response},
-    internal::calls::{
-        self, Failure,
-        user_tokens::{self, ParentKey, TokenError},
+    http::{
+        Request, Response,
+        calls::{
+            self, Failure,
+            user_tokens::{self, ParentKey, TokenError},
+        },
     },
     prelude::*,
 };
 use mesos_access::{
     Approver, Denied,
-    internal::call_tokens::{self, CallToken},
+    call_tokens::{self, CallToken},
 };
-use mesos_protocol::internal::task_nodes::{self, AGENT_CALL_ROUTE, Refusal, VerificationKey, split_name};
+use mesos_protocol::messages::task_nodes::{self, AGENT_CALL_ROUTE, Refusal, VerificationKey, split_name};
 
 use super::{Server, identity::Identity, rights};
 use crate::access::call_tokens::is_revoked;

@@ -6,8 +6,8 @@ use std::{
     time::Duration,
 };
 
-use libprocess::internal::collections::Collect;
-use mesos_protocol::internal::task_nodes::{LISTS_RELATED, Member, Origin, Roster, Settings, Version};
+use libprocess::collections::Collect;
+use mesos_protocol::messages::task_nodes::{LISTS_RELATED, Member, Origin, Roster, Settings, Version};
 
 use super::identity::Identity;
 

@@ -2,13 +2,13 @@
 
 use std::net::SocketAddr;
 
-use libprocess::{internal::tasks::TaskClaims, wire::address::escape};
+use libprocess::{identity::tasks::TaskClaims, wire::address::escape};
 use mesos_access::role_of;
 use mesos_protocol::{
     executor::ExecutorInfo,
     ids::TaskId,
-    internal::{
-        labels::{FrameworkLabel, TaskLabel, group},
+    labels::{FrameworkLabel, TaskLabel, group},
+    messages::{
         schedulers::{self, StackScheduler},
         task_nodes::{Origin, scheduler_group},
     },

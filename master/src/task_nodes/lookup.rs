@@ -4,13 +4,13 @@ use std::net::SocketAddr;
 
 use libprocess::{
     Node,
+    collections::Collect,
     http::{Request, Response},
-    internal::{NodeInternal, collections::Collect},
 };
 use mesos_access::{Approver, security::audit};
 use mesos_protocol::{
     ids::{AgentId, ExecutorId, FrameworkId},
-    internal::task_nodes::{self, AGENT_ROUTE, MASTER_ROUTE, Origin, Refusal, Stage},
+    messages::task_nodes::{self, AGENT_ROUTE, MASTER_ROUTE, Origin, Refusal, Stage},
 };
 use serde_json::json;
 

@@ -2,12 +2,9 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use libprocess::{Node, identity::JoinToken, internal::collections::Collect, time::mins};
-use mesos_access::{Approver, Denied, acl::Action, internal::SecurityInternal, security::Security};
-use mesos_protocol::{
-    internal::{labels::TaskLabel, task_nodes::Token},
-    roles::Role,
-};
+use libprocess::{Node, collections::Collect, identity::JoinToken, time::mins};
+use mesos_access::{Approver, Denied, acl::Action, security::Security};
+use mesos_protocol::{labels::TaskLabel, messages::task_nodes::Token, roles::Role};
 
 use super::identity::{Identity, OwnPrincipal};
 use crate::{

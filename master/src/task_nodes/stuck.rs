@@ -4,17 +4,14 @@ use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
 use libprocess::{
     Node,
+    collections::Collect,
+    conditions::Condition,
     http::{Request, Response},
-    internal::{
-        NodeInternal,
-        collections::Collect,
-        conditions::Condition,
-        waits::{self, Graph, Report},
-    },
     time::millis,
+    waits::{self, Graph, Report},
 };
 use mesos_access::Approver;
-use mesos_protocol::internal::task_nodes::AGENT_ROUTE;
+use mesos_protocol::messages::task_nodes::AGENT_ROUTE;
 use serde_json::json;
 
 use super::{directory::Directory, rights};

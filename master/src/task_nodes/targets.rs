@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use libprocess::http::{Request, Response};
 use mesos_access::Approver;
-use mesos_protocol::internal::task_nodes::MASTER_ROUTE;
+use mesos_protocol::messages::task_nodes::MASTER_ROUTE;
 use serde_json::json;
 
 use super::{

@@ -1,10 +1,9 @@
 //! What the leader makes of the load balancers' reports.
 
 use libprocess::http::Request;
-use libprocess::internal::NodeInternal;
 use libprocess::prelude::*;
 use libprocess::testing::{seeds, simulate};
-use mesos_access::internal::balancers::{CertificateStatus, MAX_ITEMS, REPORT_LIFETIME, REPORT_ROUTE, Report};
+use mesos_access::balancers::{CertificateStatus, MAX_ITEMS, REPORT_LIFETIME, REPORT_ROUTE, Report};
 
 use super::kit::{Stage, flags};
 

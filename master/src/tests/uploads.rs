@@ -3,14 +3,11 @@
 use std::path::{Path, PathBuf};
 
 use libprocess::http::{Request, Response};
-use libprocess::internal::NodeInternal;
 use libprocess::prelude::*;
 use libprocess::testing::{Sim, seeds, simulate};
 use mesos_protocol::framework::FrameworkInfo;
-use mesos_protocol::internal::uploads::{
-    ACTOR, Begun, CHUNK_BYTES, Content, Download, DownloadError, FileId, REFERENCES_PREFIX,
-};
 use mesos_protocol::messages::state::{self, CommitId, Write};
+use mesos_protocol::uploads::{ACTOR, Begun, CHUNK_BYTES, Content, Download, DownloadError, FileId, REFERENCES_PREFIX};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 

@@ -7,12 +7,12 @@ use libprocess::Node;
 use libprocess::http::{Access, Request, Response};
 use libprocess::wire::address::escape;
 use mesos_access::acl::Action;
-use mesos_access::internal::{ApproverInternal, shares::Capacity};
 use mesos_access::security::audit;
+use mesos_access::shares::Capacity;
 use mesos_access::{Approver, Denied};
-use mesos_protocol::internal::uploads::{Begun, CHUNK_BYTES, Content, FileId, Files, MAX_FILES, Received};
 use mesos_protocol::roles::Role;
 use mesos_protocol::units::{display_bytes, display_duration};
+use mesos_protocol::uploads::{Begun, CHUNK_BYTES, Content, FileId, Files, MAX_FILES, Received};
 use serde_json::json;
 
 use super::Store;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use mesos_protocol::internal::uploads::FileId;
+use mesos_protocol::uploads::FileId;
 use serde::{Deserialize, Serialize};
 
 /// The files that a majority of the masters has stored.

@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use libprocess::Node;
 use libprocess::wire::address::{escape, unescape};
-use mesos_protocol::internal::uploads::{CHUNK_BYTES, Content, FileId};
 use mesos_protocol::roles::Role;
+use mesos_protocol::uploads::{CHUNK_BYTES, Content, FileId};
 use mesos_protocol::values::Blob;
 use parking_lot::Mutex;
 use ring::digest::{Context, SHA256};

@@ -5,7 +5,6 @@
 
 use std::time::Duration;
 
-use libprocess::internal::NodeInternal;
 use libprocess::time::hours;
 use libprocess_raft::Status;
 

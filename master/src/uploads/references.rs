@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use mesos_access::Approver;
-use mesos_protocol::internal::uploads::{FileId, Files, REFERENCES_PREFIX};
+use mesos_protocol::uploads::{FileId, Files, REFERENCES_PREFIX};
 use mesos_protocol::values::Blob;
 
 use super::{Store, api};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::{join, join_all, select_all};
 use libprocess::prelude::*;
-use mesos_protocol::internal::uploads::{ACTOR, FileId};
+use mesos_protocol::uploads::{ACTOR, FileId};
 use mesos_protocol::values::Blob;
 
 use super::Store;
@@ -28,7 +28,7 @@ pub(crate) enum PeerRequest {
 impl Wire for PeerRequest {
     const NAME: &'static str = "mesos.uploads.replication";
     const VERSION: u16 = 1;
-    const SAMPLES: &'static [&'static str] = mesos_protocol::internal::uploads::Download::SAMPLES;
+    const SAMPLES: &'static [&'static str] = mesos_protocol::uploads::Download::SAMPLES;
 }
 
 impl PeerRequest {

@@ -8,9 +8,9 @@ use libprocess::{
 };
 use mesos_access::Approver;
 use mesos_protocol::{
-    internal::usage::{Amounts, HOUR, OTHER},
     roles::Role,
     units::parse_duration,
+    usage::{Amounts, HOUR, OTHER},
 };
 use serde::Serialize;
 use serde_json::json;

@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 
 use libprocess::codec;
 use mesos_protocol::{
-    internal::usage::{Account, Amounts, HOUR, OTHER, Report},
     messages::state::Write,
+    usage::{Account, Amounts, HOUR, OTHER, Report},
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use mesos_protocol::{
     ids::AgentId,
-    internal::usage::{Report, Row},
     messages::state::{CommitId, StateError, Write},
+    usage::{Report, Row},
 };
 use serde_json::Value;
 

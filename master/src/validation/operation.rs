@@ -2,7 +2,7 @@
 
 use std::path::{Component, Path};
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use mesos_protocol::container::VolumeMode;
 use mesos_protocol::framework::{FrameworkCapability, FrameworkInfo};
 use mesos_protocol::operation::Operation;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use mesos_protocol::resources::Resources;
 use mesos_protocol::task::Task;
 

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use mesos_protocol::executor::ExecutorInfo;
 use mesos_protocol::framework::FrameworkInfo;
-use mesos_protocol::internal::labels::{BATCH_EXECUTOR, ExecutorLabel};
+use mesos_protocol::labels::{BATCH_EXECUTOR, ExecutorLabel};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 pub use crate::approver::{Approver, Denied};

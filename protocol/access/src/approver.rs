@@ -11,10 +11,7 @@ use libprocess::{
     Node,
     http::{Request, Response},
 };
-use mesos_protocol::{
-    internal::{labels::TaskLabel, schedulers::StackScheduler},
-    roles::Role,
-};
+use mesos_protocol::{labels::TaskLabel, messages::schedulers::StackScheduler, roles::Role};
 
 use crate::{
     Caller, Workload,
@@ -128,7 +125,7 @@ impl Approver {
 
     /// For the steps of deploying a stack, in which a deployer has the rights of a member. The handler must refuse whatever
     /// else those rights would allow.
-    pub(crate) fn while_deploying(&self) -> Approver {
+    pub fn while_deploying(&self) -> Approver {
         match self.user() {
             Some(user) if user.is_deployer() => {
                 Approver { grants: Grants::Of(Arc::new(user.while_deploying())), is_deploying: true, ..self.clone() }
@@ -186,7 +183,7 @@ impl Approver {
     }
 
     /// For tests without a cluster: the user `name`, who is a member of the role with that name, and may run tasks as `www`.
-    pub(crate) fn of_member(name: &str) -> Approver {
+    pub fn of_member(name: &str) -> Approver {
         let mut user = User::default();
         if let Ok(role) = Role::new(name) {
             user.grant(&Grant::Member { role, run_as: ["www".to_owned()].into() });
@@ -198,7 +195,7 @@ impl Approver {
     }
 
     /// The caller's name, if [shares](crate::shares) limit it.
-    pub(crate) fn limited_user(&self) -> Option<&str> {
+    pub fn limited_user(&self) -> Option<&str> {
         (!self.serves_all_roles()).then(|| self.principal.as_deref().unwrap_or("an anonymous caller"))
     }
 
@@ -363,13 +360,13 @@ impl Approver {
     }
 
     /// Checks that the caller could run this scheduler, and so gains nothing from its state or its principal.
-    pub(crate) fn check_scheduler(&self, scheduler: &StackScheduler) -> Result<(), Denied> {
+    pub fn check_scheduler(&self, scheduler: &StackScheduler) -> Result<(), Denied> {
         self.check(Action::RegisterFrameworks, scheduler.role.as_str())?;
         self.check_in(Action::RunTasks, Some(&scheduler.role), &scheduler.user)
     }
 
     /// For a framework's API: checks the keys of the labels that a caller wants on its tasks.
-    pub(crate) fn check_labels<'a>(&self, keys: impl Iterator<Item = &'a str>) -> Result<(), Denied> {
+    pub fn check_labels<'a>(&self, keys: impl Iterator<Item = &'a str>) -> Result<(), Denied> {
         let keys = Vec::from_iter(keys);
         let author = TaskLabel::Author.key();
         if keys.contains(&author) && !self.serves_all_roles() {
@@ -409,7 +406,7 @@ impl Approver {
 
     /// Checks that the caller may deploy a role's stacks, as `user` if one is given. Returns the first grant that allows that
     /// by itself.
-    pub(crate) fn check_deploy(&self, role: &Role, user: Option<&str>) -> Result<Option<Grant>, Denied> {
+    pub fn check_deploy(&self, role: &Role, user: Option<&str>) -> Result<Option<Grant>, Denied> {
         let check = |approver: Approver| match user {
             Some(user) => approver.check_workload(&Workload::new(role, user)),
             None => approver.check(Action::RegisterFrameworks, role.as_str()),

@@ -7,9 +7,8 @@ use std::time::Duration;
 
 use libprocess::{
     Clock, Node,
-    http::{Jwt, Principal, Request},
-    internal::{
-        JwtInternal,
+    http::{
+        Jwt, Principal, Request,
         calls::user_tokens::{self, ParentKey, TokenError},
     },
 };

@@ -83,7 +83,7 @@ impl Caller {
     }
 
     /// For a master: gives `request` the caller of `original`, so that the receiving node applies that caller's rights.
-    pub(crate) fn relay(original: &Request, mut request: Request) -> Request {
+    pub fn relay(original: &Request, mut request: Request) -> Request {
         let mut caller = Caller::of(original);
         if caller.proof == Proof::Http {
             caller.proof = Proof::Relayed;

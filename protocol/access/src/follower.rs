@@ -13,13 +13,8 @@ use std::{
     time::Duration,
 };
 
-use libprocess::{
-    http::Credential,
-    internal::{backoff, checked_json},
-    prelude::*,
-};
+use libprocess::{backoff, http::Credential, os::checked_json, prelude::*};
 use mesos_detector::Detector;
-use mesos_detector::internal::DetectorInternal;
 use serde_json::json;
 
 use crate::{
@@ -68,7 +63,7 @@ pub async fn start(node: &Node, detector: Detector, file: Option<PathBuf>) -> Re
 
 /// Moves the node's follower to a new leader. By itself it would wait until the former one is lost, which takes most of a
 /// minute in a large cluster.
-pub(crate) fn leader_changed(node: &Node, leader: SocketAddr) {
+pub fn leader_changed(node: &Node, leader: SocketAddr) {
     if let Some(follower) = node.find::<Message>(ACTOR) {
         let _ = follower.tell(Message::LeaderChanged(leader));
     }

@@ -12,22 +12,20 @@
 
 pub mod acl;
 mod approver;
-#[allow(missing_docs, reason = "internal")]
-mod balancers;
-#[allow(missing_docs, reason = "internal")]
-mod call_tokens;
+#[allow(missing_docs, reason = "only this workspace uses it")]
+pub mod balancers;
+#[allow(missing_docs, reason = "only this workspace uses it")]
+pub mod call_tokens;
 mod caller;
 pub mod follower;
-#[doc(hidden)]
-pub mod internal;
 pub mod messages;
 pub mod passwords;
 pub mod policy;
 pub mod secrets;
 pub mod security;
-mod shares;
-#[allow(missing_docs, reason = "internal")]
-mod withdrawals;
+pub mod shares;
+#[allow(missing_docs, reason = "only this workspace uses it")]
+pub mod withdrawals;
 mod workload;
 
 pub use approver::{Approver, Denied};

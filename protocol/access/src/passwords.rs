@@ -14,9 +14,9 @@ use futures_util::{
 };
 use libprocess::{
     Node,
+    collections::LookupMap,
     http::Credential,
     identity::check_principal,
-    internal::collections::LookupMap,
     time::{millis, secs},
 };
 use parking_lot::Mutex;

@@ -6,6 +6,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
+pub use self::user::is_topic;
 pub use self::user::{Grant, User};
 pub(crate) use self::user::{ROOT, required_grant};
 use crate::acl::Acls;

@@ -3,19 +3,18 @@
 //! The masters store the values. Tasks and executors hold only references, or empty values, wherever they are kept or shown.
 //! The values go to one agent beside a launch, and stay in its memory.
 
-pub(crate) mod messages;
+pub mod messages;
 pub(crate) mod places;
 
 use std::{fmt, str::FromStr};
 
+pub use self::places::{HasSecrets, Place, Values};
 use mesos_protocol::{
     container::{ContainerInfo, Image, ImageSource, Secret, Volume, VolumeMode, VolumeSource},
     roles::Role,
     task::{Variable, VariableValue},
 };
 use serde::{Deserialize, Serialize};
-
-pub(crate) use places::Values;
 
 /// The size limit of a stored secret, in bytes.
 pub const MAX_VALUE_BYTES: usize = 64 << 10;

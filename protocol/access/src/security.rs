@@ -13,19 +13,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use futures_util::FutureExt;
+use libprocess::conditions::Kind;
 use libprocess::http::{
     Access, Authentication, Authenticator, BoxedFuture, Credential, Gate, Principal, Request, Response, StreamObserver,
 };
-use libprocess::internal::conditions::Kind;
-use libprocess::{
-    Node, Role, Sender,
-    internal::{NodeInternal, RequestInternal, SenderInternal},
-};
+use libprocess::{Node, Role, Sender};
 use parking_lot::RwLock;
 
 pub use executors::{ExecutorTokens, executor_container};
 pub use rate_limits::{Limit, RateLimits};
 
+pub use self::identify::check_password_is_current;
 use crate::acl::{Acls, Approver};
 use crate::{Caller, passwords::Logins, policy::Policy};
 
@@ -96,22 +94,22 @@ impl Security {
     }
 
     /// Makes requests wait for the first policy, on a node that stores none.
-    pub(crate) fn wait_for_policy(&self) {
+    pub fn wait_for_policy(&self) {
         self.waits_for_policy.store(true, Ordering::Relaxed);
     }
 
     /// Declares that this master's cluster was created with users.
-    pub(crate) fn require_users(&self) {
+    pub fn require_users(&self) {
         self.requires_users.store(true, Ordering::Relaxed);
     }
 
     /// Whether [`require_users`](Self::require_users) was called.
-    pub(crate) fn requires_users(&self) -> bool {
+    pub fn requires_users(&self) -> bool {
         self.requires_users.load(Ordering::Relaxed)
     }
 
     /// Declares that this node is a scheduler with the rights of a member of `role`.
-    pub(crate) fn belong_to(&self, role: mesos_protocol::roles::Role) {
+    pub fn belong_to(&self, role: mesos_protocol::roles::Role) {
         self.owning_role.get_or_init(|| role);
     }
 
@@ -200,7 +198,7 @@ impl Security {
 
     /// Whether a caller that a master relays would bypass this daemon's HTTP credentials. The cluster's users replace those
     /// credentials, and an agent also accepts the master's principals.
-    pub(crate) fn lacks_own_credentials(&self, caller: &Caller) -> bool {
+    pub fn lacks_own_credentials(&self, caller: &Caller) -> bool {
         if !caller.is_relayed() || self.own_authenticator.is_none() || self.policy().enforced {
             return false;
         }
@@ -304,7 +302,7 @@ impl Gate for Security {
 }
 
 /// Whether a node has a gate, but no policy yet. Until it arrives, an [`Approver`] takes every caller as unrestricted.
-pub(crate) fn awaits_policy(node: &Node) -> bool {
+pub fn awaits_policy(node: &Node) -> bool {
     node.gate::<Security>().is_some_and(|gate| !gate.has_policy())
 }
 
@@ -313,3 +311,6 @@ pub fn audit(request: &Request, action: &str, object: impl std::fmt::Display) {
     let (caller, uid) = (request.describe_caller(), request.socket_owner());
     tracing::info!(target: "audit", caller, uid, object = object.to_string(), "{action}");
 }
+
+/// Marks the request to `/logging/toggle` that serves SET_LOGGING_LEVEL. Forging it gains only what that call grants.
+pub const SET_LOGGING_LEVEL: &str = ":set-logging-level";

@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, time::Duration};
 
-use libprocess::{Node, internal::NodeInternal, time::secs};
+use libprocess::{Node, time::secs};
 
 use crate::Detector;
 

@@ -2,10 +2,7 @@
 
 use std::{fmt, net::SocketAddr, str::FromStr};
 
-use libprocess::{
-    internal::{RELAYING_MASTER, RelayUrl},
-    os::names,
-};
+use libprocess::{RELAYING_MASTER, RelayUrl, os::names};
 use mesos_protocol::messages::MASTER_PORT;
 
 use crate::{Error, zookeeper};

@@ -4,8 +4,6 @@
 
 mod check;
 mod endpoint;
-#[doc(hidden)]
-pub mod internal;
 mod round;
 #[cfg_attr(not(feature = "zookeeper"), path = "zookeeper/disabled.rs")]
 pub mod testing;
@@ -22,14 +20,10 @@ use std::{
 };
 
 use futures_util::future::{self, BoxFuture, FutureExt, Shared};
-use libprocess::{
-    AskError, Node, Random,
-    internal::{ClientPath, RelayUrl},
-    os::blocking,
-    time::millis,
-};
+use libprocess::{AskError, ClientPath, Node, Random, RelayUrl, os::blocking, time::millis};
 use parking_lot::Mutex;
 
+pub use check::LeaderCheck;
 use endpoint::Endpoint;
 use round::Round;
 
@@ -182,7 +176,7 @@ impl Detector {
     /// All agents lose their leader together, and its successor invites them at its own pace. This delay gives it a head
     /// start, and keeps the searches to half the rate of the heartbeats. An agent that is still connected to a standby can
     /// expect that invitation, so it waits longer: searches would slow down a failover that is already late.
-    pub(crate) fn search_delay(&self, node: &Node, random: &Random) -> Duration {
+    pub fn search_delay(&self, node: &Node, random: &Random) -> Duration {
         let interval = self.memory.lock().stretched_interval;
         if interval.is_zero() {
             Duration::ZERO
@@ -243,20 +237,20 @@ impl Detector {
     }
 
     /// The list to store on a host that may be unable to resolve the members' names.
-    pub(crate) fn members_with_addresses(&self) -> Vec<String> {
+    pub fn members_with_addresses(&self) -> Vec<String> {
         let mut members = self.members();
         members.extend(self.memory.lock().resolved.iter().map(SocketAddr::to_string));
         members
     }
 
     /// The `https://` URLs in the list.
-    pub(crate) fn urls(&self) -> Vec<RelayUrl> {
+    pub fn urls(&self) -> Vec<RelayUrl> {
         let url = |endpoint: &Endpoint| if let Endpoint::Url(url) = endpoint { Some(url.clone()) } else { None };
         self.configured.iter().filter_map(url).collect()
     }
 
     /// For a node that others must be able to dial.
-    pub(crate) fn without_urls(self) -> Result<Detector, Error> {
+    pub fn without_urls(self) -> Result<Detector, Error> {
         match self.urls().first() {
             Some(url) => {
                 Err(Error::Invalid { text: url.to_string(), cause: "a daemon must reach the masters directly".to_owned() })
@@ -266,7 +260,7 @@ impl Detector {
     }
 
     /// Blocks like [`addresses`](Self::addresses).
-    pub(crate) fn client_path(&self) -> ClientPath {
+    pub fn client_path(&self) -> ClientPath {
         let urls = self.urls();
         if !urls.is_empty() {
             return ClientPath::Public(urls);

@@ -3,10 +3,10 @@
 use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
-use libprocess::{Address, AskError, Node, Role, internal::NodeInternal, time::millis};
-use mesos_protocol::{
-    internal::ResolveMasters,
-    messages::leadership::{ACTOR, Leadership, Request},
+use libprocess::{Address, AskError, Node, Role, time::millis};
+use mesos_protocol::messages::{
+    ResolveMasters,
+    leadership::{ACTOR, Leadership, Request},
 };
 
 use crate::{Detector, Endpoint, Error, MAX_LEARNED, ROUND_TIMEOUT};

@@ -88,7 +88,7 @@ pub async fn set_logging_level(
     require_full_access(&request, "set the logging level")?;
     let time = duration(time).filter(|time| !time.is_zero());
     let millis = time.ok_or_else(|| crate::invalid("'set_logging_level.duration' must be positive"))?.as_millis().max(1);
-    request.headers.insert(mesos_access::internal::SET_LOGGING_LEVEL.to_owned(), String::new());
+    request.headers.insert(mesos_access::security::SET_LOGGING_LEVEL.to_owned(), String::new());
     let toggle = Request::get(&format!("/logging/toggle?level={}&duration={millis}ms", level.unwrap_or(0)));
     let response = node.handle_request(Request { path: toggle.path, query: toggle.query, ..request }).await;
     if response.is_success() { Ok(crate::empty(200)) } else { Err(response) }

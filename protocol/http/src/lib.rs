@@ -3,12 +3,10 @@
 mod call;
 pub mod daemon;
 pub mod files;
-#[doc(hidden)]
-pub mod internal;
 pub mod legacy;
 pub mod model;
 mod records;
-mod session;
+pub mod session;
 
 pub use call::{accepted, accepts, decode, empty, form, invalid, parse, reply, require_method};
 pub use mesos_access::{acl, security};
@@ -16,4 +14,4 @@ pub use records::{RecordStream, StreamError, record};
 
 /// The label that the master adds to a framework of a local user without full access. Agents run the tasks of such a framework
 /// as its user, or not at all.
-pub const RESTRICTED_LABEL: &str = mesos_protocol::internal::labels::FrameworkLabel::RestrictedUser.key();
+pub const RESTRICTED_LABEL: &str = mesos_protocol::labels::FrameworkLabel::RestrictedUser.key();

@@ -91,7 +91,8 @@ impl fmt::Debug for Setup {
     }
 }
 
-pub(crate) mod daemon {
+#[doc(hidden)]
+pub mod daemon {
     use super::{BTreeMap, Setup, Volume};
     use crate::daemon::launch::check_variable;
 

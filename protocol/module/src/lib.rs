@@ -35,11 +35,9 @@
 //! }
 //! ```
 
-#[allow(missing_docs, reason = "only `internal` exports it")]
+#[allow(missing_docs, reason = "only this workspace uses it")]
 mod daemon;
 pub mod hook;
-#[doc(hidden)]
-pub mod internal;
 pub mod isolator;
 mod program;
 pub mod testing;
@@ -47,6 +45,16 @@ pub mod testing;
 pub use mesos_protocol as protocol;
 
 pub use self::program::{Module, main};
+#[doc(hidden)]
+pub use daemon::{
+    flags::{ModuleFlags, ModuleSpec},
+    handle::Handle,
+    hooks::{Hooks, Refusal, Verdict},
+    host::{FindLeader, Modules},
+    launch::{Launch, is_same_executor},
+    problems::{Problem, Problems},
+    queue::{Queue, Waiting},
+};
 
 #[cfg(test)]
 mod tests;

@@ -8,13 +8,7 @@ use std::{
     process::ExitCode,
 };
 
-use libprocess::{
-    NewChild,
-    internal::{ExecutorCredentialInternal, subscriber as logging},
-    keys::ExecutorCredential,
-    os::blocking,
-    prelude::*,
-};
+use libprocess::{NewChild, keys::ExecutorCredential, logging::subscriber as logging, os::blocking, prelude::*};
 
 use crate::daemon::host::{self, Register};
 

@@ -20,8 +20,7 @@ use mesos_protocol::{
 use parking_lot::Mutex;
 
 use crate::{
-    Module,
-    internal::{Handle, Hooks, Launch, ModuleFlags, ModuleSpec, Modules},
+    Handle, Hooks, Launch, Module, ModuleFlags, ModuleSpec, Modules,
     isolator::{self, Container, Setup},
     program::{Handover, Running},
 };

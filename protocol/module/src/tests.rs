@@ -2,7 +2,7 @@
 
 use libprocess::testing::pin_layout;
 
-use crate::{daemon::host::Register, hook, internal::Problem, isolator};
+use crate::{Problem, daemon::host::Register, hook, isolator};
 
 fn file(name: &str) -> String {
     format!("{}/tests/layouts/{name}.layout", env!("CARGO_MANIFEST_DIR"))

@@ -6,8 +6,8 @@ use std::{
     time::Duration,
 };
 
-use libprocess::{Role, internal::tasks::Candidate, time::secs};
-use mesos_protocol::internal::task_nodes::{LISTS_RELATED, Member, Roster, Settings, Stage};
+use libprocess::{Role, identity::tasks::Candidate, time::secs};
+use mesos_protocol::messages::task_nodes::{LISTS_RELATED, Member, Roster, Settings, Stage};
 
 /// Nodes that ended before these are refused for being absent from the group.
 const MAX_ENDED: usize = 1024;

@@ -1,6 +1,6 @@
 //! Makes the messages of libprocess recommend the commands and flags of `mesos`.
 
-use libprocess::internal::advice::{Tool, name_tools};
+use libprocess::advice::{Tool, name_tools};
 
 /// For a program's `main`.
 pub fn install() {

@@ -4,7 +4,7 @@
 //! short-lived join token.
 
 use libprocess::prelude::*;
-use mesos_protocol::internal::task_nodes::{Request, Response};
+use mesos_protocol::messages::task_nodes::{Request, Response};
 
 use crate::link::{self, JOIN_TIMEOUT, Link, Stage};
 

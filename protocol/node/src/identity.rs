@@ -6,9 +6,9 @@ use std::{
     path::PathBuf,
 };
 
-use libprocess::{Builder, Node, Role, http::Credential, internal::BuilderInternal};
+use libprocess::{Builder, Node, Role, http::Credential};
 use mesos_access::security::Security;
-use mesos_detector::{Detector, internal::DetectorInternal};
+use mesos_detector::Detector;
 
 use crate::login::{Login, Options};
 

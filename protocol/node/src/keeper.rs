@@ -4,14 +4,10 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use libprocess::{
-    internal::{NodeInternal, backoff},
-    membership::Seed,
-    prelude::*,
-};
+use libprocess::{backoff, membership::Seed, prelude::*};
 use mesos_protocol::{
     ids::ContainerId,
-    internal::task_nodes::{POLL_INTERVAL, Refusal, Request, Response, Roster, Stage, Sync, ToAgent, Version},
+    messages::task_nodes::{POLL_INTERVAL, Refusal, Request, Response, Roster, Stage, Sync, ToAgent, Version},
 };
 use parking_lot::Mutex;
 

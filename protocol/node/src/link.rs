@@ -2,19 +2,11 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use libprocess::{
-    Builder,
-    internal::{
-        BuilderInternal, ExecutorCredentialInternal, NodeInternal, SenderInternal, SupervisorBuilderInternal,
-        tasks::Candidate,
-    },
-    keys::ExecutorCredential,
-    prelude::*,
-};
-pub use mesos_protocol::internal::task_nodes::Stage;
+use libprocess::{Builder, identity::tasks::Candidate, keys::ExecutorCredential, prelude::*};
+pub use mesos_protocol::messages::task_nodes::Stage;
 use mesos_protocol::{
     ids::{ContainerId, FrameworkId},
-    internal::task_nodes::{
+    messages::task_nodes::{
         ACTOR, CREDENTIAL_VARIABLE, NAME_VARIABLE, Refusal, Request, Response, check_node_name, scheduler_group,
     },
 };

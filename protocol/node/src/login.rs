@@ -12,8 +12,7 @@ use std::{
 use libprocess::{
     Builder, Node, Role,
     http::Credential,
-    identity::{ClusterAuthority, JoinToken},
-    internal::EnrolmentError,
+    identity::{ClusterAuthority, EnrolmentError, JoinToken},
     keys::ClusterKey,
     time::secs,
 };

@@ -3,7 +3,7 @@
 use std::{env, path::PathBuf, time::Duration};
 
 use libprocess::{os::blocking, prelude::*};
-use mesos_protocol::internal::task_nodes::READY_FILE;
+use mesos_protocol::messages::task_nodes::READY_FILE;
 
 pub const TOUCH_INTERVAL: Duration = secs(4);
 

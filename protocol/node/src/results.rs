@@ -1,7 +1,7 @@
 //! A task's typed result, which travels in its last status update.
 
 use libprocess::Wire;
-use mesos_protocol::{internal::labels::StatusLabel, status::TaskStatus};
+use mesos_protocol::{labels::StatusLabel, status::TaskStatus};
 
 use crate::values::{Encoded, ValueError};
 

@@ -1,11 +1,10 @@
 //! A value of a [`Wire`] type that travels or is stored outside a mailbox, and may be read by another build of its program.
 
 use libprocess::{
-    Wire, WireType,
+    RoundTripError, Wire, WireType, check_round_trip,
     codec::{self, CodecError},
-    internal::{RoundTripError, check_round_trip},
-    wire::internal::{
-        WireTypeInternal, decode,
+    wire::{
+        WireType::decode,
         layout::{Layout, LayoutError},
     },
 };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use libprocess_wire::{Reply, Wire, internal::condition::Condition};
+use libprocess_wire::{Reply, Wire, condition::Condition};
 use serde::{Deserialize, Serialize};
 
 use crate::ids::AgentId;

@@ -159,7 +159,8 @@ impl TaskDraft {
     }
 
     /// Adds the [labels of a group](crate::labels::group) to the task, and to its executor if it has one.
-    pub(crate) fn group_labels(mut self, labels: &Labels) -> TaskDraft {
+    #[doc(hidden)]
+    pub fn group_labels(mut self, labels: &Labels) -> TaskDraft {
         for label in labels {
             self.labels.insert(label.clone());
             if let Some(executor) = &mut self.executor {
@@ -170,7 +171,8 @@ impl TaskDraft {
     }
 
     /// [Pins](ImageDigest::pin) the task's container.
-    pub(crate) fn pin_image(&mut self, digest: &ImageDigest) {
+    #[doc(hidden)]
+    pub fn pin_image(&mut self, digest: &ImageDigest) {
         if let Some(container) = &mut self.container {
             digest.pin(container);
         }

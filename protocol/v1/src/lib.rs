@@ -22,8 +22,6 @@ mod error;
 mod field;
 #[rustfmt::skip] // a table, compared byte by byte with what its generator writes
 mod generated;
-#[doc(hidden)]
-pub mod internal;
 pub mod json;
 pub mod pb;
 pub mod record_io;

@@ -12,7 +12,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,

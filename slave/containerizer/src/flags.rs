@@ -184,17 +184,17 @@ impl ContainerFlags {
     }
 
     /// The names in `--isolation` that must be modules.
-    pub(crate) fn isolator_modules(&self) -> Vec<String> {
+    pub fn isolator_modules(&self) -> Vec<String> {
         isolator::modules(self.isolation.as_deref().unwrap_or_default())
     }
 
     /// Refuses a container that needs an isolator which is not selected.
-    pub(crate) fn admit(&self, info: &mesos_protocol::container::ContainerInfo) -> Result<(), String> {
+    pub fn admit(&self, info: &mesos_protocol::container::ContainerInfo) -> Result<(), String> {
         isolator::admit(self, info)
     }
 
     /// Whether both `cgroups/cpu` and `cgroups/mem` are on, provided that the host allows the default.
-    pub(crate) fn isolates_cpu_and_memory(&self) -> bool {
+    pub fn isolates_cpu_and_memory(&self) -> bool {
         isolator::select(self).is_ok_and(|names| names.contains("cgroups/cpu") && names.contains("cgroups/mem"))
     }
 }

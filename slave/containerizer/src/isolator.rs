@@ -31,7 +31,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use libprocess::{internal::collections::Collect, os::process::ProcessId};
+use libprocess::{collections::Collect, os::process::ProcessId};
 use mesos_protocol::{
     container::{ContainerInfo, IpcMode, LinuxInfo, Seccomp, Secret, Volume, VolumeMode, VolumeSource},
     ids::ContainerId,

@@ -21,7 +21,7 @@
 //! orphans. A container's exit is reported only after its last process is gone.
 
 mod acl;
-mod actors;
+pub mod actors;
 mod attach;
 mod cgroup;
 mod control;
@@ -35,16 +35,14 @@ mod gc;
 mod gpu;
 mod group_service;
 mod handover;
-mod host;
+pub mod host;
 mod init;
-#[doc(hidden)]
-pub mod internal;
 mod isolator;
 mod item_cgroups;
 pub mod launcher;
 mod lifecycle;
 mod log_limits;
-mod log_spool;
+pub mod log_spool;
 mod machine;
 mod monitor;
 mod mounts;
@@ -86,12 +84,15 @@ pub use control::{
     Usage,
 };
 pub use files::{Chunk, Entry, FileError, READ_MAX};
+pub use final_usage::FinalUsage;
 pub use flags::ContainerFlags;
 pub use launcher::{
     Boxed, Collected, ContainerConfig, Credential, Ended, LaunchError, Launched, Launcher, Machine, Recovered, Sandbox,
     SandboxPath,
 };
+pub use order::{Order, Restrictions};
 pub use process::ProcessLauncher;
+pub use runtime::Outcome;
 pub use spec::{ContainerSpec, ExecutorProgram};
 pub use starter::start_containers;
 pub use supervise::ExecutorMain;

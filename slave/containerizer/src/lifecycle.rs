@@ -3,7 +3,7 @@
 use std::{io, path::Path, sync::Arc};
 
 use libprocess::os::{blocking, descriptors, process::ProcessId};
-use mesos_protocol::{container::NetworkInfo, internal::images::ImageDigest};
+use mesos_protocol::{container::NetworkInfo, images::ImageDigest};
 use tokio::{io::AsyncWriteExt, net::UnixStream};
 
 use crate::{
@@ -160,7 +160,7 @@ impl Instance for Monitor {
     }
 
     fn installation(&self) -> Option<String> {
-        self.installation.lock().as_ref().map(mesos_fetcher::internal::Progress::describe)
+        self.installation.lock().as_ref().map(mesos_fetcher::Progress::describe)
     }
 
     fn privileges(&self) -> Option<Privileges> {

@@ -20,7 +20,7 @@ use std::{
     sync::Arc,
 };
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use mesos_protocol::ids::ContainerId;
 use nix::{
     fcntl::{AT_FDCWD, AtFlags},

@@ -26,7 +26,7 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use libprocess::{internal::collections::Collect, os::blocking};
+use libprocess::{collections::Collect, os::blocking};
 use mesos_fetcher::context;
 use mesos_protocol::{
     checks::IpProtocol,

@@ -60,7 +60,7 @@ impl Order {
     }
 
     #[must_use]
-    pub(crate) fn restricted(mut self: Box<Order>, restrictions: Restrictions) -> Box<Order> {
+    pub fn restricted(mut self: Box<Order>, restrictions: Restrictions) -> Box<Order> {
         self.restrictions = restrictions;
         self
     }

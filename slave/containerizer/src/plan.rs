@@ -8,7 +8,7 @@ use std::{
 use libprocess::os::process::{Account, ProcessId};
 use mesos_protocol::{
     container::{LinuxInfo, NetworkInfo, TtyInfo},
-    internal::images::ImageDigest,
+    images::ImageDigest,
     resources::{Name, ResourceLimits, Resources},
     values::Scalar,
 };

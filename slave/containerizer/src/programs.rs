@@ -2,7 +2,7 @@
 
 use std::{io, path::PathBuf, sync::Arc};
 
-use mesos_fetcher::internal::{
+use mesos_fetcher::{
     Progress,
     programs::{Consumer, REQUEST_VARIABLE, Request},
 };

@@ -11,7 +11,7 @@ use libprocess::os::process::ProcessId;
 use mesos_protocol::{
     container::{Image, NetworkInfo},
     ids::ContainerId,
-    internal::images::{ImageDigest, Resolution},
+    images::{ImageDigest, Resolution},
     status::TaskStatus,
 };
 

@@ -10,7 +10,7 @@ use std::{
     os::unix::fs::OpenOptionsExt,
 };
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 
 use crate::{plan::Layout, record::cannot};
 

@@ -10,12 +10,12 @@ use std::{
 };
 
 use libprocess::{
-    internal::collections::Collect,
+    collections::Collect,
     os::{blocking, folder_lock::FolderLock, process::Account},
 };
-use mesos_fetcher::{Fetcher, internal::programs::Programs};
-use mesos_images::{Provisioner, internal::ProvisionerInternal};
-use mesos_protocol::{container::Image, ids::ContainerId, internal::images::Resolution};
+use mesos_fetcher::{Fetcher, programs::Programs};
+use mesos_images::Provisioner;
+use mesos_protocol::{container::Image, ids::ContainerId, images::Resolution};
 use nix::unistd::{User, geteuid};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;

@@ -10,7 +10,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use libprocess::internal::{Durability, FileAccess, checked_json};
+use libprocess::os::{Durability, FileAccess, checked_json};
 use nix::fcntl::OFlag;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -58,7 +58,7 @@ pub fn record(root: &Path, list: &Path, includes: fn(&Path) -> bool) -> io::Resu
             files.push((name.to_owned(), crc32_at(&path)?));
         }
     }
-    libprocess::internal::replace_file(
+    libprocess::os::replace_file(
         list,
         &checked_json::encode(&List { version: VERSION, files })?,
         FileAccess::Private,

@@ -7,21 +7,19 @@ mod attributes;
 mod cache;
 mod checksum;
 pub mod compression;
-#[allow(missing_docs, reason = "internal")]
-mod docker;
+#[allow(missing_docs, reason = "only this workspace uses it")]
+pub mod docker;
 mod extract;
 mod flags;
 pub mod http;
-mod integrity;
-#[doc(hidden)]
-pub mod internal;
-#[allow(missing_docs, reason = "internal")]
-mod objects;
+pub mod integrity;
+#[allow(missing_docs, reason = "only this workspace uses it")]
+pub mod objects;
 pub mod paths;
-#[allow(missing_docs, reason = "internal")]
-mod pipe;
-mod programs;
-mod progress;
+#[allow(missing_docs, reason = "only this workspace uses it")]
+pub mod pipe;
+pub mod programs;
+pub mod progress;
 mod remove;
 mod single_flight;
 mod source;
@@ -52,11 +50,11 @@ use tokio::sync::Semaphore;
 
 use cache::Cache;
 pub use flags::FetcherFlags;
-pub(crate) use progress::Progress;
+pub use progress::Progress;
 pub use single_flight::SingleFlight;
 use source::Sources;
 use uploads::Stored;
-pub(crate) use uploads::UploadAccess;
+pub use uploads::{UploadAccess, upload_mode};
 pub use worker::main;
 use worker::{CacheFile, Request};
 
@@ -120,7 +118,7 @@ impl Fetcher {
     }
 
     /// One step of [`fetch`](Self::fetch). `aws_keys` are variables of the task for `hadoop`.
-    pub(crate) async fn download(
+    pub async fn download(
         &self,
         uri: &Uri,
         sandbox: &Path,
@@ -140,7 +138,7 @@ impl Fetcher {
     }
 
     /// The last step of [`fetch`](Self::fetch).
-    pub(crate) fn count_success(&self, uris: &[Uri]) {
+    pub fn count_success(&self, uris: &[Uri]) {
         self.succeeded.fetch_add(u64::from(!uris.is_empty()), Relaxed);
     }
 
@@ -246,7 +244,7 @@ impl Fetcher {
 }
 
 /// A URI without its password and query.
-pub(crate) fn display_uri(uri: &Uri) -> String {
+pub fn display_uri(uri: &Uri) -> String {
     source::redact(&uri.value, &uri.value)
 }
 

@@ -71,12 +71,7 @@ pub async fn run_into(launch: Launch, input: Vec<u8>, stdout: File) -> io::Resul
 }
 
 /// Like [`run_into`], for a process that prints its progress. `stdout` must be readable.
-pub(crate) async fn run_reporting(
-    launch: Launch,
-    input: Vec<u8>,
-    stdout: File,
-    progress: &crate::Progress,
-) -> io::Result<()> {
+pub async fn run_reporting(launch: Launch, input: Vec<u8>, stdout: File, progress: &crate::Progress) -> io::Result<()> {
     progress.follow(stdout.try_clone()?);
     run_into(launch, input, stdout).await
 }
@@ -108,14 +103,14 @@ pub fn find_program(name: &str, directories: &[&Path]) -> PathBuf {
 }
 
 /// A file in memory.
-pub(crate) fn memory_file(content: &[u8]) -> io::Result<File> {
+pub fn memory_file(content: &[u8]) -> io::Result<File> {
     let file = File::from(memfd_create(c"mesos", MFdFlags::MFD_CLOEXEC)?);
     file.write_all_at(content, 0)?;
     Ok(file)
 }
 
 /// The last `limit` bytes of a file.
-pub(crate) fn tail(file: &File, limit: u64) -> io::Result<Vec<u8>> {
+pub fn tail(file: &File, limit: u64) -> io::Result<Vec<u8>> {
     let size = file.metadata()?.len();
     let mut bytes = vec![0; size.min(limit) as usize];
     file.read_exact_at(&mut bytes, size.saturating_sub(limit))?;

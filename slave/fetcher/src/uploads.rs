@@ -4,8 +4,8 @@ use std::{fs::File, io, os::unix::fs::FileExt, time::Duration};
 
 use libprocess::{os::blocking, prelude::*};
 use mesos_protocol::{
-    internal::uploads::{Download, DownloadError, FileId, URI_PREFIX},
     roles::Role,
+    uploads::{Download, DownloadError, FileId, URI_PREFIX},
     values::Blob,
 };
 

@@ -9,7 +9,7 @@ use std::{
 };
 
 use libprocess::os::process::{Account, Signal, die_with_parent};
-use mesos_protocol::{internal::uploads::URI_PREFIX, task::Uri};
+use mesos_protocol::{task::Uri, uploads::URI_PREFIX};
 use nix::unistd::{Gid, Uid, getppid, setgid, setgroups, setuid};
 use serde::{Deserialize, Serialize};
 

@@ -15,8 +15,6 @@ mod config;
 mod credentials;
 mod digest;
 mod flags;
-#[doc(hidden)]
-pub mod internal;
 mod layer;
 mod manifest;
 mod name;

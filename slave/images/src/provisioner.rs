@@ -13,14 +13,10 @@ use std::{
 };
 
 use libprocess::os::blocking;
-use mesos_fetcher::{
-    Fetcher, SingleFlight, context,
-    internal::{Progress, integrity::Verifier},
-    paths, subprocess,
-};
+use mesos_fetcher::{Fetcher, Progress, SingleFlight, context, integrity::Verifier, paths, subprocess};
 use mesos_protocol::{
     container::{Image, ImageSource, Secret},
-    internal::images::{ImageDigest, Resolution},
+    images::{ImageDigest, Resolution},
 };
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -63,7 +59,7 @@ pub struct Rootfs {
 
 impl Rootfs {
     /// `None` for a cached image that release 0.6.0 has pulled.
-    pub(crate) fn digest(&self) -> Option<ImageDigest> {
+    pub fn digest(&self) -> Option<ImageDigest> {
         self.digest.clone()
     }
 }
@@ -130,7 +126,7 @@ impl Provisioner {
     }
 
     /// Like [`provision`](Self::provision), with the progress of the pull.
-    pub(crate) async fn provision_reporting(
+    pub async fn provision_reporting(
         &self,
         container: &str,
         image: &Image,
@@ -165,7 +161,7 @@ impl Provisioner {
     }
 
     /// Finds out what a name means now, with the agent's login. Pulls nothing. Dropping the future cancels it.
-    pub(crate) async fn resolve(&self, name: &str) -> Resolution {
+    pub async fn resolve(&self, name: &str) -> Resolution {
         if self.store.is_none() {
             return Resolution::Disabled;
         }
@@ -298,8 +294,10 @@ impl Provisioner {
             let log = log.as_ref().and_then(|log| log.try_clone().ok());
             let request = Request { log: log.map(|log| subprocess::share(&mut launch, log)), ..request.clone() };
             let input = serde_json::to_vec(&request).map_err(|error| error.to_string())?;
-            let output = mesos_fetcher::internal::memory_file(&[]).map_err(|error| error.to_string())?;
-            mesos_fetcher::internal::run_reporting(launch, input, output, progress).await.map_err(|error| error.to_string())
+            let output = mesos_fetcher::subprocess::memory_file(&[]).map_err(|error| error.to_string())?;
+            mesos_fetcher::subprocess::run_reporting(launch, input, output, progress)
+                .await
+                .map_err(|error| error.to_string())
         };
         let key = (request.key()?, request.use_cache);
         self.pulls.run(key.clone(), pull()).await.map_err(io::Error::other)?;

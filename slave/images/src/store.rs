@@ -24,9 +24,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use libprocess::internal::{Durability, FileAccess, checked_json};
-use mesos_fetcher::{context, internal::integrity::Verifier, paths};
-use mesos_protocol::internal::images::ImageDigest;
+use libprocess::os::{Durability, FileAccess, checked_json};
+use mesos_fetcher::{context, integrity::Verifier, paths};
+use mesos_protocol::images::ImageDigest;
 use serde::{Deserialize, Serialize};
 
 use crate::{backend::Backend, config::Settings, digest::Digest, name::Name};
@@ -106,7 +106,7 @@ impl Store {
     pub(crate) fn put_image(&self, key: &Digest, image: &StoredImage) -> io::Result<()> {
         let _lock = self.lock(File::lock_shared)?;
         let path = self.0.join("images").join(key.hex());
-        libprocess::internal::replace_file(&path, &checked_json::encode(image)?, FileAccess::Private, Durability::Unsynced)
+        libprocess::os::replace_file(&path, &checked_json::encode(image)?, FileAccess::Private, Durability::Unsynced)
     }
 
     /// Protects `layers` from pruning while the directory `holder` exists.

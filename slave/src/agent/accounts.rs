@@ -7,12 +7,10 @@ use mesos_access::role_of;
 use mesos_protocol::{
     framework::FrameworkInfo,
     ids::ContainerId,
-    internal::{
-        labels::{FrameworkLabel, TaskLabel},
-        usage::{Account, MAX_NAME_BYTES},
-    },
+    labels::{FrameworkLabel, TaskLabel},
     resources::Name,
     roles::Role,
+    usage::{Account, MAX_NAME_BYTES},
 };
 
 use super::Agent;

@@ -4,15 +4,13 @@ use std::time::Duration;
 
 use libprocess::{Outbox, prelude::*, wire::Answer};
 use mesos_containerizer::{
-    ContainerConfig, Credential, Ended, LaunchError, Sandbox,
-    internal::{Order, OrderInternal, Restrictions, actors::Command},
-    launcher::Launched,
+    ContainerConfig, Credential, Ended, LaunchError, Order, Restrictions, Sandbox, actors::Command, launcher::Launched,
 };
 use mesos_protocol::{
     executor::{ExecutorInfo, ExecutorKind},
     ids::{ContainerId, ExecutorId, FrameworkId, TaskId},
-    internal::{labels::TaskLabel, task_nodes::CREDENTIAL_VARIABLE},
-    messages::{executors::RunId, master_agent::ToMaster},
+    labels::TaskLabel,
+    messages::{executors::RunId, master_agent::ToMaster, task_nodes::CREDENTIAL_VARIABLE},
     resources::Resources,
     status::{Reason, TaskState, TaskStatus},
     units::display_duration,

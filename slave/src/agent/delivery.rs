@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use libprocess::{internal::collections::Collect, prelude::*};
-use mesos_containerizer::{LaunchError, internal::actors::Command};
+use libprocess::{collections::Collect, prelude::*};
+use mesos_containerizer::{LaunchError, actors::Command};
 use mesos_protocol::{
     framework::FrameworkInfo,
     ids::{ContainerId, TaskId},

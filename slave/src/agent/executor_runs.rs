@@ -1,8 +1,8 @@
 //! Keeps the master's list of custom and default executors in step with the agent's.
 
 use libprocess::prelude::*;
-use mesos_access::internal::Values;
-use mesos_module::internal::Launch;
+use mesos_access::secrets::Values;
+use mesos_module::Launch;
 use mesos_protocol::messages::{
     authentication::Authenticated,
     executors::{RunId, ToAgent, ToMaster},

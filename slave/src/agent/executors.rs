@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use libprocess::{internal::collections::Collect, prelude::*};
+use libprocess::{collections::Collect, prelude::*};
 use mesos_protocol::{
     framework::FrameworkInfo,
     ids::{ContainerId, ExecutorId, FrameworkId, TaskId},

@@ -6,7 +6,7 @@
 use mesos_protocol::{
     container::ContainerKind,
     framework::FrameworkInfo,
-    internal::labels::{FrameworkLabel, TaskLabel},
+    labels::{FrameworkLabel, TaskLabel},
     resources::Name,
     task::TaskInfo,
     values::Scalar,

@@ -1,8 +1,8 @@
 //! Holds launches while the hooks review them. Pongs list their tasks, and kills overtake them.
 
 use libprocess::prelude::*;
-use mesos_access::internal::{HasSecrets, Values};
-use mesos_module::internal::{Launch, Queue, Refusal, Verdict, Waiting};
+use mesos_access::secrets::{HasSecrets, Values};
+use mesos_module::{Launch, Queue, Refusal, Verdict, Waiting};
 use mesos_protocol::messages::executors::RunId;
 
 use super::{Agent, Message};

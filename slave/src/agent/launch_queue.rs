@@ -3,7 +3,6 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use libprocess::prelude::*;
-use mesos_containerizer::internal::ContainerFlagsInternal;
 use mesos_protocol::ids::ContainerId;
 
 use super::{Agent, Message};

@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use libprocess::prelude::*;
-use mesos_access::internal::Values;
+use mesos_access::secrets::Values;
 use mesos_protocol::{
     ids::{AgentId, ContainerId, UpdateUuid},
     messages::{

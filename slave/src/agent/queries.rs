@@ -8,7 +8,7 @@ use mesos_protocol::{
     agent::AgentInfo,
     container::ContainerStatus,
     ids::ContainerId,
-    internal::task_nodes::{Origin, Refusal},
+    messages::task_nodes::{Origin, Refusal},
 };
 
 use super::{Agent, Phase};

@@ -2,8 +2,8 @@
 
 use std::{net::SocketAddr, sync::Arc};
 
-use libprocess::{internal::collections::Collect, prelude::*};
-use mesos_access::internal::HasSecrets;
+use libprocess::{collections::Collect, prelude::*};
+use mesos_access::secrets::HasSecrets;
 use mesos_containerizer::Ended;
 use mesos_protocol::{
     agent::AgentInfo,

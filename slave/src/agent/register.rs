@@ -2,17 +2,19 @@
 
 use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
-use libprocess::{Reply, internal::backoff, prelude::*};
-use mesos_access::internal::Values;
-use mesos_containerizer::internal::actors::Command;
-use mesos_detector::internal::DetectorInternal;
-use mesos_detector::internal::LeaderCheck;
-use mesos_module::internal::Launch;
+use libprocess::{Reply, backoff, prelude::*};
+use mesos_access::secrets::Values;
+use mesos_containerizer::actors::Command;
+use mesos_detector::LeaderCheck;
+use mesos_module::Launch;
 use mesos_protocol::{
     agent::AgentInfo,
     ids::{AgentId, ClusterId, Term},
-    internal::{Invitation, conditions::Unlimited},
-    messages::master_agent::{ToAgent, ToMaster},
+    messages::{
+        Invitation,
+        conditions::Unlimited,
+        master_agent::{ToAgent, ToMaster},
+    },
     status::Reason,
 };
 
@@ -181,7 +183,7 @@ impl Agent {
 
     fn register_with(&mut self, address: SocketAddr, ctx: &mut Context<Self>) {
         if self.leader.is_some() {
-            mesos_access::internal::leader_changed(&ctx.node(), address);
+            mesos_access::follower::leader_changed(&ctx.node(), address);
         }
         if self.leader.replace(address) != Some(address) {
             self.master.set_receiver(Some(ctx.node().pid(&Address::new("master", address))));

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use libprocess::prelude::*;
-use mesos_access::internal::{HasSecrets, Values};
+use mesos_access::secrets::{HasSecrets, Values};
 use mesos_protocol::{
     executor::ExecutorInfo,
     framework::FrameworkInfo,

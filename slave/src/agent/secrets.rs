@@ -2,7 +2,7 @@
 //! the APIs and the master get the description without them.
 
 use libprocess::prelude::*;
-use mesos_access::internal::{
+use mesos_access::secrets::{
     Values,
     messages::{Launch, ToAgent},
 };

@@ -3,7 +3,7 @@
 use libprocess::prelude::*;
 use mesos_protocol::{
     ids::{ContainerId, FrameworkId, TaskId, UpdateUuid},
-    internal::labels::StatusLabel,
+    labels::StatusLabel,
     messages::{agent_executor::ToExecutor, master_agent::ToMaster},
     status::{Reason, Source, StatusUpdate, TaskState, TaskStatus, USER_LABEL},
 };

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use libprocess::prelude::*;
-use mesos_protocol::internal::uploads::{ACTOR, Download, DownloadError};
+use mesos_protocol::uploads::{ACTOR, Download, DownloadError};
 
 use super::Agent;
 

@@ -6,8 +6,8 @@ use libprocess::{
     Role,
     http::{Request, Response, pipe},
 };
-use mesos_containerizer::internal::log_spool::{STREAMS, stream_name, stream_path};
-use mesos_fetcher::internal::objects::Store;
+use mesos_containerizer::log_spool::{STREAMS, stream_name, stream_path};
+use mesos_fetcher::objects::Store;
 use mesos_http::{acl::Action, files::number};
 use mesos_protocol::ids::{ExecutorId, TaskId};
 use serde_json::json;

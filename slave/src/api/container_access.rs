@@ -3,8 +3,8 @@
 use std::{fs, os::unix::fs::MetadataExt};
 
 use libprocess::{
+    collections::Collect,
     http::{Request, Response},
-    internal::collections::Collect,
     os::blocking,
 };
 use mesos_containerizer::ContainerLaunch;

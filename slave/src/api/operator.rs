@@ -3,8 +3,8 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use libprocess::{
+    collections::Collect,
     http::{Request, Response},
-    internal::collections::Collect,
 };
 use mesos_http::{
     acl::Action,

@@ -6,8 +6,8 @@ use libprocess::{
     http::{Request, Response},
     os::blocking,
 };
-use mesos_fetcher::internal::programs::{Query, check};
-use mesos_protocol::internal::images::Resolution;
+use mesos_fetcher::programs::{Query, check};
+use mesos_protocol::images::Resolution;
 use serde_json::json;
 
 use super::{Api, until};

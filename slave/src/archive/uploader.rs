@@ -7,13 +7,9 @@ use std::{
     time::Duration,
 };
 
-use libprocess::{
-    internal::{backoff, collections::LookupMap},
-    os::blocking,
-    prelude::*,
-};
-use mesos_containerizer::internal::log_spool::{LogFile, Waiting};
-use mesos_fetcher::internal::objects::{OBJECT_MAX, list_files};
+use libprocess::{backoff, collections::LookupMap, os::blocking, prelude::*};
+use mesos_containerizer::log_spool::{LogFile, Waiting};
+use mesos_fetcher::objects::{OBJECT_MAX, list_files};
 use mesos_protocol::ids::ContainerId;
 
 use super::{

@@ -1,5 +1,4 @@
 use libprocess::testing::{Sim, seeds, simulate};
-use libprocess::wire::internal::WireTypeInternal;
 use mesos_protocol::status::TaskState;
 
 use super::*;

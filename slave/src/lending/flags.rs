@@ -1,7 +1,6 @@
 //! The flags that turn lending on.
 
 use crate::Config;
-use mesos_containerizer::internal::ContainerFlagsInternal;
 
 /// The name of the built-in estimator and controller. In Mesos, these flags name modules.
 const BUILT_IN: &str = "usage";
@@ -34,7 +33,7 @@ impl LendingFlags {
 
 impl Config {
     /// Checks that `--resource_estimator` and `--qos_controller` fit the other flags.
-    pub(crate) fn check_lending(&self) -> Result<(), &'static str> {
+    pub fn check_lending(&self) -> Result<(), &'static str> {
         let estimates = self.lending.estimates();
         if self.lending.qos_controller.as_deref() == Some(BUILT_IN) && !estimates {
             Err("--qos_controller=usage needs the estimator's measurements; add --resource_estimator=usage")

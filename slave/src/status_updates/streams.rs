@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use mesos_protocol::{
     ids::{FrameworkId, TaskId, UpdateUuid},
     status::TaskStatus,
@@ -103,7 +103,7 @@ impl Streams {
     /// Resends the update in flight.
     pub(crate) fn retry(&mut self, key: &TaskKey) -> Option<Effect> {
         let stream = self.streams.get_mut(key).filter(|_| !self.paused)?;
-        stream.interval = libprocess::internal::backoff::doubled(stream.interval, RETRY_MAX);
+        stream.interval = libprocess::backoff::doubled(stream.interval, RETRY_MAX);
         stream.send()
     }
 

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mesos_containerizer::{Usage, internal::FinalUsage};
+use mesos_containerizer::{FinalUsage, Usage};
 use mesos_protocol::{
     ids::{AgentId, ContainerId},
-    internal::usage::{Account, Amounts, HOUR, MAX_ROWS, OTHER, Report, Row},
+    usage::{Account, Amounts, HOUR, MAX_ROWS, OTHER, Report, Row},
 };
 use serde::{Deserialize, Serialize};
 
@@ -64,7 +64,7 @@ impl Ledger {
     pub(super) fn encode(&mut self, now: f64) -> serde_json::Result<Vec<u8>> {
         self.version = VERSION;
         self.saved_at = Some(now);
-        libprocess::internal::checked_json::encode(self)
+        libprocess::os::checked_json::encode(self)
     }
 
     pub(super) fn containers(&self) -> Vec<ContainerId> {

@@ -26,8 +26,10 @@ use std::{
 };
 
 use libprocess::{
-    internal::stories::{explore, story_seeds},
-    testing::Sim,
+    testing::{
+        Sim,
+        stories::{explore, story_seeds},
+    },
     time::secs,
 };
 use mesos_protocol::ids::TaskId;

@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, io, sync::Arc};
 use libprocess::{Clock, Node};
 use mesos_containerizer::ContainerConfig;
 use mesos_executors::{
-    internal::batch::{
+    batch::{
         Commands, Outcome,
         protocol::{Item, Upload},
     },

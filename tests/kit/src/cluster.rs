@@ -5,12 +5,10 @@ use std::{cmp::Ordering, collections::VecDeque, fmt, path::Path, sync::Arc, time
 use libprocess::{http::Request, prelude::*, testing::Sim};
 use mesos_access::security::Security;
 use mesos_driver::Event;
-use mesos_master::internal::ConfigInternal as _;
 use mesos_protocol::{
     framework::FrameworkInfo,
     ids::{AgentId, TaskId},
 };
-use mesos_slave::internal::ConfigInternal as _;
 use parking_lot::Mutex;
 use serde_json::Value;
 

@@ -9,7 +9,7 @@ use std::{
 };
 
 use libprocess::{Node, time::secs};
-use mesos_containerizer::internal::actors::{Subject, Transfer};
+use mesos_containerizer::actors::{Subject, Transfer};
 
 /// A download that takes virtual time. Its progress is the number of seconds so far.
 #[derive(Clone, Debug)]

@@ -18,19 +18,21 @@ use libprocess::{prelude::*, testing::Sim};
 use mesos_containerizer::{
     Boxed, Chunk, ContainerConfig, ContainerError, ContainerSpec, Ended, Entry, ExecutorProgram, FileError, LaunchError,
     SandboxPath, Usage,
-    internal::actors::Transfer,
+    actors::Transfer,
     simulated::{Ending, Run, SimulatedMachine},
 };
 use mesos_executors::{
+    backups::STAGING_DIRECTORY,
+    batch,
     command::{Args, Executor},
     driver::{self, Driver, Event},
-    group,
-    internal::{backups::STAGING_DIRECTORY, batch, moves, thermos},
+    group, moves,
     runner::{self, Runner, Runners, ScriptedRunner, Started, TaskCommand, Write},
+    thermos,
 };
 use mesos_framework::{
     Framework,
-    internal::{run_typed_tasks, simulated_command},
+    typed::{run_typed_tasks, simulated_command},
 };
 use mesos_protocol::ids::{ContainerId, ExecutorId, FrameworkId, TaskId};
 use mesos_protocol::{
@@ -436,7 +438,7 @@ impl Runner for Counting {
     /// Takes five seconds, and copies the [records](Volumes) of the task's volume instead of running a script.
     fn transfer(
         &self,
-        transfer: mesos_executors::internal::backups::Transfer,
+        transfer: mesos_executors::backups::Transfer,
         node: Node,
         _: TaskCommand,
     ) -> runner::Boxed<io::Result<String>> {

@@ -15,8 +15,8 @@ use std::{
 
 use libprocess::Node;
 use mesos_executors::{
-    internal::thermos::{Host, Logs, Method},
     runner::{Boxed, Runner, ScriptedRunner, Started, TaskCommand, Write},
+    thermos::{Host, Logs, Method},
 };
 use parking_lot::Mutex;
 

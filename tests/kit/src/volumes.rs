@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use mesos_executors::internal::{
+use mesos_executors::{
     backups::{Action, Manifest, Transfer},
     moves::{self, Endpoint, Listening},
 };

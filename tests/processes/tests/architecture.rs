@@ -553,35 +553,6 @@ fn commands_of_frameworks_read_typed_replies() {
     assert!(wrong.is_empty(), "give the reply a type; Verbatim keeps its JSON for --json: {wrong:#?}");
 }
 
-/// Only the members of public types and traits cannot move: fields, variants, constants and trait methods.
-#[test]
-fn hidden_items_are_in_internal_modules() {
-    let mut wrong = Vec::new();
-    for (path, text) in
-        ["libprocess", "protocol", "master", "slave", "executors", "frameworks"].into_iter().flat_map(sources)
-    {
-        for rest in text.split("#[doc(hidden)]\n").skip(1) {
-            let item = rest.lines().find(|line| !line.trim().starts_with(['#', '/'])).unwrap_or_default();
-            let can_move = ["pub ", "impl", "    pub fn", "    pub async"].iter().any(|start| item.starts_with(start));
-            if can_move && item != "pub mod internal;" && !path.ends_with("/compat.rs") {
-                wrong.push(format!("{path}: {item}"));
-            }
-        }
-    }
-    assert!(wrong.is_empty(), "make these pub(crate), and list them in their crate's module `internal`: {wrong:#?}");
-}
-
-/// Chronos and batch show that the library's public API is enough for a framework.
-#[test]
-fn chronos_and_batch_use_no_hidden_items() {
-    for (path, text) in ["frameworks/chronos", "frameworks/batch"].into_iter().flat_map(sources) {
-        for rest in text.split("mesos_framework::").skip(1).filter(|_| !path.ends_with("/tests.rs")) {
-            let imported = rest.split([';', '(', '`']).next().unwrap_or_default();
-            assert!(!words(imported).contains(&"internal"), "{path} uses {imported}; publish it, or use another item");
-        }
-    }
-}
-
 /// The packages that a build compiles, each with its version and features.
 fn compiled_packages(selection: &str, edges: &str) -> BTreeSet<String> {
     let mut cargo = Command::new(env!("CARGO"));

@@ -19,7 +19,7 @@ use libprocess::{
     time::{millis, secs},
 };
 use mesos_batch::Batch;
-use mesos_executors::internal::batch::protocol::{self, ToScheduler};
+use mesos_executors::batch::protocol::{self, ToScheduler};
 use mesos_kit::{Builder, Cluster, ItemStart, filters};
 use mesos_protocol::messages::agent_executor::{ToAgent, ToExecutor};
 use serde_json::{Value, json};
@@ -69,7 +69,7 @@ impl Rig {
     }
 
     async fn upload(&self, job: u64, bytes: &[u8]) {
-        for (number, part) in bytes.chunks(mesos_batch::internal::model::INPUT_PART_BYTES).enumerate() {
+        for (number, part) in bytes.chunks(mesos_batch::model::INPUT_PART_BYTES).enumerate() {
             let request = Request::post(&format!("/v1/jobs/{job}/input/{number}"), &Value::Null);
             let response =
                 self.standby.handle_request(Request { method: "PUT".into(), body: part.to_vec(), ..request }).await;

@@ -89,9 +89,9 @@ fn domains_are_read_back_or_refused() {
         let pieces = ["eu", "a", "/", " ", "{", "\n", "ü", ""];
         for _ in 0..5000 {
             let text: String = (0..sim.random().below(6)).map(|_| pieces[sim.random().below(8) as usize]).collect();
-            if let Ok(domain) = mesos_v1::internal::parse_domain(&text) {
+            if let Ok(domain) = mesos_v1::convert::parse_domain(&text) {
                 assert!(!domain.region.is_empty() && !domain.zone.is_empty(), "{text:?}");
-                assert_eq!(mesos_v1::internal::parse_domain(&format!("{}/{}", domain.region, domain.zone)), Ok(domain));
+                assert_eq!(mesos_v1::convert::parse_domain(&format!("{}/{}", domain.region, domain.zone)), Ok(domain));
             }
         }
     });

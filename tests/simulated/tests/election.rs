@@ -88,7 +88,7 @@ fn stuck_leader_fails_its_probes() {
             for path in ["/health", "/ready"] {
                 assert_eq!(node.handle_request(Request::get(path)).await.status, status, "{path}");
             }
-            let report = node.handle_request(Request::get(libprocess::internal::waits::ROUTE)).await.body;
+            let report = node.handle_request(Request::get(libprocess::waits::ROUTE)).await.body;
             assert_eq!(String::from_utf8_lossy(&report).contains("actor_stuck"), status == 503);
         }
     });

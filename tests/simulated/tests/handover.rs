@@ -5,7 +5,6 @@ use std::{ops::Range, time::Duration};
 use libprocess::{
     Node,
     http::Request,
-    internal::NodeInternal,
     testing::{Sim, Verdict, seeds, simulate},
     time::{mins, secs},
 };

@@ -12,7 +12,7 @@ use libprocess::{
 };
 use mesos_framework::Settings;
 use mesos_kit::Cluster;
-use mesos_kubernetes::{Config, Kubernetes, internal::ConfigInternal};
+use mesos_kubernetes::{Config, Kubernetes};
 use serde_json::{Value, json};
 
 use self::api_server::ApiServer;

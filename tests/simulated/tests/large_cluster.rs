@@ -7,7 +7,6 @@ use std::sync::{
 
 use libprocess::{
     Address, Node,
-    internal::NodeInternal,
     testing::{Sim, Verdict, seeds, simulate},
     time::secs,
 };

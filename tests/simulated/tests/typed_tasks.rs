@@ -13,9 +13,11 @@ use std::{net::SocketAddr, time::Duration};
 use libprocess::{
     codec,
     http::{Request, Response},
-    internal::stories::{explore, story_seeds},
     prelude::*,
-    testing::Sim,
+    testing::{
+        Sim,
+        stories::{explore, story_seeds},
+    },
 };
 use mesos_kit::Cluster;
 use mesos_protocol::ids::TaskId;

@@ -9,7 +9,7 @@ use mesos_kit::{Cluster, Order, Running, Shop};
 use mesos_protocol::{
     framework::FrameworkInfo,
     ids::AgentId,
-    internal::usage::{ACTOR, Account, Amounts, HOUR, Report, Row, Submit},
+    usage::{ACTOR, Account, Amounts, HOUR, Report, Row, Submit},
 };
 use serde_json::{Value, json};
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand, builder::PossibleValuesParser};
-use mesos_access::{acl::Action, internal::UserInternal};
+use mesos_access::acl::Action;
 use mesos_protocol::{roles::Role, units::parse_duration};
 use serde_json::{Value, json};
 

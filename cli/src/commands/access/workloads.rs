@@ -3,7 +3,7 @@
 use libprocess::http::Request;
 use mesos_client::plan::{Progress, STALL_TIMEOUT, unreachable::Unreachable};
 use mesos_framework::workloads::State;
-use mesos_protocol::internal::labels::TaskLabel;
+use mesos_protocol::labels::TaskLabel;
 use serde::Serialize;
 use serde_json::{Value, json};
 

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use futures_util::future::join;
 use libprocess::{
     Node,
-    internal::waits::{Cause, Explanation},
+    waits::{Cause, Explanation},
 };
 
 use super::{Finding, MESSAGE_COLUMN};

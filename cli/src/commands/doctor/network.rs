@@ -11,12 +11,7 @@ use std::{
 
 use jiff::{Timestamp, fmt::rfc2822::DateTimeParser};
 use libprocess::{
-    AskError, Node, Role,
-    http::Request,
-    internal::collections::Collect,
-    internal::{NodeInternal, RELAYING_MASTER, is_virtual},
-    keys::ClusterKey,
-    os::blocking,
+    AskError, Node, RELAYING_MASTER, Role, collections::Collect, http::Request, is_virtual, keys::ClusterKey, os::blocking,
     time::secs,
 };
 use mesos_detector::Detector;

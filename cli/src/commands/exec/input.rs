@@ -4,7 +4,7 @@ use std::io::{self, IsTerminal};
 
 use libprocess::os::{process::Signal, signals};
 use mesos_client::session::{Session, forward_input};
-use mesos_http::internal::session::{resize, stdin};
+use mesos_http::session::{resize, stdin};
 use ratatui::crossterm::terminal;
 
 use crate::failure::Failure;

@@ -11,7 +11,7 @@ use clap::{ArgAction, Args};
 use mesos_protocol::{
     executor::{ExecutorInfo, ExecutorKind},
     framework::FrameworkCapability,
-    internal::labels::TaskLabel,
+    labels::TaskLabel,
     prelude::*,
     units::parse_duration,
 };

@@ -7,11 +7,11 @@ use libprocess::{http::Request, time::mins};
 use mesos_client::plan::{self, Action, ConsentFlags, Effect, Plan, Progress, WaitFlags};
 use mesos_driver::state::{Store, Write};
 use mesos_protocol::{
-    internal::{
-        labels::FrameworkLabel,
+    labels::FrameworkLabel,
+    messages::{
         schedulers::{FORGET_ROUTE, split_namespace},
+        state::{MAX_BATCH_BYTES, MAX_NAME_BYTES},
     },
-    messages::state::{MAX_BATCH_BYTES, MAX_NAME_BYTES},
 };
 use serde::Deserialize;
 use serde_json::{Value, json};

@@ -13,7 +13,7 @@ use mesos_client::{
 use mesos_driver::placement::Needs;
 use mesos_framework::{offers::Demand, preview::Rollout};
 use mesos_protocol::{
-    internal::labels::TaskLabel,
+    labels::TaskLabel,
     resources::{Name, Resources},
     roles::Role,
     units::display_duration,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use libprocess::internal::conditions::Kind;
+use libprocess::conditions::Kind;
 use serde_json::{Value, json};
 
 use super::MAX_ROWS;

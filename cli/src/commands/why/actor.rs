@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use libprocess::internal::waits::{self, Explanation, Graph, Report};
+use libprocess::waits::{self, Explanation, Graph, Report};
 use serde_json::Value;
 
 use crate::{

@@ -8,7 +8,7 @@ use std::{
 use libprocess::time::secs;
 use mesos_client::commands::PrintLogs;
 use mesos_framework::workloads::{State, WorkloadView};
-use mesos_protocol::internal::labels::TaskLabel;
+use mesos_protocol::labels::TaskLabel;
 
 use super::details::summary;
 use crate::{

@@ -11,7 +11,7 @@ use std::{
 };
 
 use glob::{MatchOptions, Pattern};
-use libprocess::internal::collections::LookupMap;
+use libprocess::collections::LookupMap;
 use mesos_fetcher::paths;
 use nix::libc::O_NOFOLLOW;
 

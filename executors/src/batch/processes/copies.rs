@@ -12,7 +12,7 @@ use std::{
     sync::OnceLock,
 };
 
-use libprocess::internal::collections::LookupMap;
+use libprocess::collections::LookupMap;
 use mesos_fetcher::{context, paths};
 use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify, WatchDescriptor};
 use parking_lot::Mutex;

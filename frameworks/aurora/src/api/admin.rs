@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use mesos_driver::access::{Action, Workload};
 
 use super::{Answer, Api, Refusal, queries::find_tasks};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use mesos_driver::access::Caller;
 use mesos_framework::{prelude::*, workloads::Change};
 

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use mesos_driver::access::{Approver, Workload};
 use mesos_framework::prelude::*;
 

@@ -1,6 +1,6 @@
 //! Starts a job's instances on a schedule.
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use mesos_framework::{
     prelude::*,
     schedule::{Cron, TimeZone},

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mesos_framework::{internal::StepInternal, prelude::*, replicas::index_of};
+use mesos_framework::{prelude::*, replicas::index_of};
 
 use super::{Job, TaskRecord};
 use crate::model::ScheduleStatus;

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use mesos_framework::{
     prelude::*,
     replicas::{Replicas, Site, index_of},

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use mesos_framework::prelude::*;
 use serde::{Deserialize, Serialize};
 

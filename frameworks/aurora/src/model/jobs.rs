@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 
 use crate::wire::{Double, enums, structs, unions};
 

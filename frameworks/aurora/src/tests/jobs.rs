@@ -1,8 +1,6 @@
 //! Services and ad-hoc jobs.
 
 use super::*;
-use mesos_driver::internal::ApproverInternal;
-use mesos_framework::internal::HarnessInternal;
 
 #[test]
 fn task_keeps_its_id_from_pending_to_running() {

@@ -3,7 +3,7 @@
 
 use libprocess::http::{Principal, Request};
 use mesos_driver::access::Caller;
-use mesos_executors::internal::batch::{
+use mesos_executors::batch::{
     calls,
     protocol::{self, ToExecutor},
 };

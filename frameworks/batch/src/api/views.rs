@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use libprocess::{http::Response, internal::collections::Collect};
+use libprocess::{collections::Collect, http::Response};
 use mesos_driver::access::Approver;
 use mesos_framework::{
     offers::Prospect,

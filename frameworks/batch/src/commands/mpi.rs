@@ -22,7 +22,7 @@ use std::{
 
 use futures_util::future::{Either, select};
 use libprocess::{
-    internal::{NodeInternal, is_virtual, within},
+    is_virtual,
     os::blocking,
     time::{millis, secs},
 };
@@ -131,7 +131,7 @@ impl Run<'_> {
         let mut submitted = self.signals.unless_signalled(&mut submit).await;
         if submitted.is_none() {
             // The job may exist already, and cancelling it needs its ID.
-            submitted = within(node, EXIT_TIMEOUT, submit).await;
+            submitted = node.within(EXIT_TIMEOUT, submit).await;
         }
         let Some(job) = submitted else { return Ok(self.interrupted()) };
         let id = job?.id;
@@ -150,7 +150,7 @@ impl Run<'_> {
         drop(mpiexec);
         // After a success, all members end on their own.
         let has_succeeded = matches!(result, Some(Ok(Failure { code: 0, .. })));
-        if has_succeeded || matches!(within(node, EXIT_TIMEOUT, client.cancel(id)).await, Some(Ok(_))) {
+        if has_succeeded || matches!(node.within(EXIT_TIMEOUT, client.cancel(id)).await, Some(Ok(_))) {
             guard.release();
         }
         result.unwrap_or_else(|| Ok(self.interrupted()))
@@ -172,13 +172,13 @@ impl Run<'_> {
         };
         let (status, job) = match first {
             Either::Left(Some(0)) => return Ok(Failure::silent(0)),
-            Either::Left(status) => (status, within(node, RESULT_TIMEOUT, job).await.and_then(Result::ok)),
+            Either::Left(status) => (status, node.within(RESULT_TIMEOUT, job).await.and_then(Result::ok)),
             // The reader of the output may be slow.
             Either::Right(job) if job.state == JobState::Succeeded => (mpiexec.await?, Some(job)),
             Either::Right(job) if job.started.is_none() => (None, Some(job)),
-            Either::Right(job) => (within(node, OUTPUT_TIMEOUT, mpiexec).await.and_then(Result::ok).flatten(), Some(job)),
+            Either::Right(job) => (node.within(OUTPUT_TIMEOUT, mpiexec).await.and_then(Result::ok).flatten(), Some(job)),
         };
-        let page = within(node, EXIT_TIMEOUT, client.tasks(id, Some(TaskState::Failed), 0, 100)).await;
+        let page = node.within(EXIT_TIMEOUT, client.tasks(id, Some(TaskState::Failed), 0, 100)).await;
         let failed = page.and_then(Result::ok).map(|page| page.tasks).unwrap_or_default();
         Ok(gang::outcome(status, job.as_ref(), &failed))
     }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use libprocess::internal::collections::LookupMap;
+use libprocess::collections::LookupMap;
 use mesos_framework::prelude::*;
 
 use super::{Definition, Job, slots::Executor};
@@ -217,8 +217,8 @@ impl Job {
         tracing::warn!(job = self.id, %agent, reason, "avoiding an agent");
         let record = self.hosts.records.entry(agent.clone()).or_default();
         let period = if record.has_succeeded { AVOID_WORKING } else { AVOID_BROKEN };
-        let until = step.now()
-            + libprocess::internal::backoff::doubled_times(period, record.times_avoided.min(MAX_DOUBLINGS), Duration::MAX);
+        let until =
+            step.now() + libprocess::backoff::doubled_times(period, record.times_avoided.min(MAX_DOUBLINGS), Duration::MAX);
         record.times_avoided += 1;
         self.hosts.avoided.insert(agent.clone(), Avoidance { host, reason, until });
         self.hosts.diversion = None;

@@ -1,11 +1,11 @@
 //! Keeps a job to the image that its tag meant when the first executor started.
 
-use mesos_executors::internal::batch::protocol::{self, ToExecutor};
+use mesos_executors::batch::protocol::{self, ToExecutor};
 use mesos_framework::{container::with_image, prelude::*};
 use mesos_protocol::{
     container::ContainerInfo,
     ids::ExecutorId,
-    internal::images::{ImageDigest, fresh_container, is_tag},
+    images::{ImageDigest, fresh_container, is_tag},
 };
 use serde::{Deserialize, Serialize};
 

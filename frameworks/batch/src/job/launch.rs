@@ -3,15 +3,11 @@
 use std::time::Duration;
 
 use mesos_driver::access::SecretName;
-use mesos_executors::internal::batch::protocol::{self, Directory, Item, Options, Setup, Warning};
+use mesos_executors::batch::protocol::{self, Directory, Item, Options, Setup, Warning};
 use mesos_framework::prelude::*;
 use mesos_protocol::{
-    executor::ExecutorInfo,
-    ids::ExecutorId,
-    internal::{TaskDraftInternal, labels::TaskLabel, task_nodes::NAME_VARIABLE},
-    resources::Name,
-    task::Uri,
-    values::Labels,
+    executor::ExecutorInfo, ids::ExecutorId, labels::TaskLabel, messages::task_nodes::NAME_VARIABLE, resources::Name,
+    task::Uri, values::Labels,
 };
 
 use super::{Definition, Job};

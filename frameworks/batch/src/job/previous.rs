@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use mesos_protocol::values::Blob;
 
 use crate::progress::{Cell, Progress};

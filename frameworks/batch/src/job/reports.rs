@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use libprocess::internal::collections::Collect;
-use mesos_executors::internal::batch::protocol::{
+use libprocess::collections::Collect;
+use mesos_executors::batch::protocol::{
     self, Cause, Details, ItemResult, MAX_QUEUED, MAX_TAIL_BYTES, Reply, Report, ToExecutor, ToScheduler,
 };
 use mesos_framework::{prelude::*, table::Budget};

@@ -5,8 +5,8 @@ use std::{
     time::Duration,
 };
 
-use libprocess::internal::collections::{Collect, LookupMap};
-use mesos_executors::internal::batch::protocol::{self, ToExecutor};
+use libprocess::collections::{Collect, LookupMap};
+use mesos_executors::batch::protocol::{self, ToExecutor};
 use mesos_framework::{offers::Member, prelude::*};
 use mesos_protocol::{
     ids::ExecutorId,

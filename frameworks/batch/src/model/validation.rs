@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use mesos_driver::{access::SecretName, json::Error};
 use mesos_framework::notify;
-use mesos_protocol::internal::{labels::group, task_nodes::NAME_VARIABLE, uploads};
+use mesos_protocol::{labels::group, messages::task_nodes::NAME_VARIABLE, uploads};
 
 use super::{INDEX_RANGE, JobSpec, MAX_GANG, MAX_INPUT_BYTES, MAX_TASKS, MIN_MEM, TasksOfJob};
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use mesos_executors::internal::batch::collected::{Listing, Part};
+use mesos_executors::batch::collected::{Listing, Part};
 use mesos_protocol::roles::Role;
 use serde::{Deserialize, Serialize};
 

@@ -1,6 +1,6 @@
 //! Dependencies, limits on failures, usage and uploads.
 
-use mesos_executors::internal::batch::protocol::{Cause, Details, Usage};
+use mesos_executors::batch::protocol::{Cause, Details, Usage};
 
 use super::*;
 
@@ -98,7 +98,7 @@ fn executors_own_failure_uses_no_retry() {
 #[test]
 fn uploads_and_inputs_are_kept_while_they_are_needed() {
     let mut rig = Rig::new();
-    let references = |rig: &Rig| rig.0.stored().bytes(mesos_protocol::internal::uploads::REFERENCES_PREFIX).count();
+    let references = |rig: &Rig| rig.0.stored().bytes(mesos_protocol::uploads::REFERENCES_PREFIX).count();
     rig.submit(json!({ "uploads": upload(2 << 20), "collect": ["out"] }));
     rig.submit(json!({ "uploads": upload(100), "input_from": [1] }));
     assert_eq!(references(&rig), 2);

@@ -1,6 +1,6 @@
 //! Past use, the deadlines of backfilled slots, and evictions.
 
-use mesos_executors::internal::batch::protocol::Cause;
+use mesos_executors::batch::protocol::Cause;
 use mesos_protocol::{
     ids::{FrameworkId, OfferId},
     offer::Offer,

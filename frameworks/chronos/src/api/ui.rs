@@ -3,8 +3,8 @@
 use std::{collections::BTreeSet, iter::successors};
 
 use libprocess::{
+    collections::Collect,
     http::{Request, Response},
-    internal::collections::Collect,
     ui::{Asset, Listing},
     ui_assets,
 };

@@ -2,8 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use libprocess::internal::collections::Collect;
-use mesos_driver::{access::Approver, internal::Capacity, json::Error};
+use libprocess::collections::Collect;
+use mesos_driver::{
+    access::{Approver, Capacity},
+    json::Error,
+};
 use mesos_framework::{Step, prelude::Role, table};
 
 use super::Jobs;

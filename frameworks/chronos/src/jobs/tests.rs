@@ -1,6 +1,5 @@
 //! Drives the jobs through the API. They are reloaded from their writes after every step, as after a leader change.
 
-use mesos_framework::internal::HarnessInternal;
 use std::sync::Mutex;
 
 use mesos_driver::{prelude::*, state::Entry};

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use mesos_driver::{internal::Unknown, json};
+use mesos_driver::json::{self, Unknown};
 use serde_json::Value;
 
 use super::{duplicates, kind::Kind, near_misses, yaml};

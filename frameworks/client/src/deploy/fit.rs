@@ -5,13 +5,11 @@ use std::{
     fmt,
 };
 
-use libprocess::internal::collections::Collect;
-use mesos_driver::internal::LocationInternal;
+use libprocess::collections::Collect;
 use mesos_driver::placement::{Available, Location, Placed};
 use mesos_framework::{
-    internal::{DemandInternal, InstanceEffect, Size},
     offers::Demand,
-    preview::Rollout,
+    preview::{InstanceEffect, Rollout, Size},
 };
 use mesos_protocol::{
     offer::Offer,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use libprocess::http::Request;
-use mesos_framework::{internal::InstanceEffect, preview::Preview};
+use mesos_framework::preview::{InstanceEffect, Preview};
 use serde_json::{Value, json};
 
 use super::{fit, images};

@@ -113,7 +113,7 @@ mod tests {
 
     #[test]
     fn web_ui_shows_the_same_names() {
-        let (_, module) = mesos_protocol::internal::UI_NAVIGATION;
+        let (_, module) = mesos_protocol::ui::NAVIGATION;
         for (kind, states) in [("batch", BATCH), ("instances", INSTANCES), ("myriad", MYRIAD), ("services", SERVICES)] {
             let members: String = states.0.iter().flat_map(|(own, name)| ["    ", own, ": \"", name, "\",\n"]).collect();
             let table = format!("  {kind}: {{\n{members}  }},");

@@ -1,6 +1,6 @@
 //! The end of a failed task's output, as further lines of a message.
 
-use mesos_framework::internal::Excerpt;
+use mesos_framework::sandbox::Excerpt;
 use serde::{Deserialize, Serialize};
 
 use super::{find, locate};

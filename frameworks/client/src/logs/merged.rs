@@ -31,7 +31,7 @@ impl Reader {
     /// Starts before the last `lines`.
     async fn open(cluster: &Remote, task: &str, file: &str, lines: u64) -> Result<Reader, Failure> {
         let (agent, path) = locate(cluster, &find(cluster, task, None).await?, file).await?;
-        let offset = mesos_framework::internal::File { node: &cluster.node, agent, path: &path }
+        let offset = mesos_framework::sandbox::File { node: &cluster.node, agent, path: &path }
             .start_of_last_lines(lines)
             .await
             .map_err(|error| error.to_string())?;
@@ -40,7 +40,7 @@ impl Reader {
 
     /// Stops at the file's present size, so that a busy task does not hold up the others.
     async fn copy(&mut self, cluster: &Remote, write: impl Fn(Vec<String>) -> Result<(), Failure>) -> Result<(), Failure> {
-        let size = mesos_framework::internal::File { node: &cluster.node, agent: self.agent, path: &self.path }.size().await;
+        let size = mesos_framework::sandbox::File { node: &cluster.node, agent: self.agent, path: &self.path }.size().await;
         if size.as_ref().is_ok_and(|size| *size < self.offset) {
             // The task has truncated the file.
             self.offset = 0;

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use libprocess::http::Request;
-use mesos_protocol::internal::labels::TaskLabel;
+use mesos_protocol::labels::TaskLabel;
 use serde::{Deserialize, de::DeserializeOwned};
 
 use crate::{

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use libprocess::{Node, http::Request, internal::waits::Explanation};
+use libprocess::{Node, http::Request, waits::Explanation};
 use serde::{Deserialize, Serialize};
 
 use super::RELAYED_ANSWER_MAX;

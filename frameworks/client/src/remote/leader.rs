@@ -8,11 +8,11 @@ use futures_util::{
 };
 use libprocess::{
     AskError, Role,
+    conditions::Kind,
     http::{Request, Response},
-    internal::conditions::Kind,
     time::{millis, secs},
 };
-use mesos_detector::{Error, internal::DetectorInternal};
+use mesos_detector::Error;
 use mesos_node::login::{Context, Contexts};
 
 use super::{ANSWER_MAX, Remote};

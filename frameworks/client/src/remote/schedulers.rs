@@ -1,7 +1,7 @@
 //! The leading schedulers of frameworks, by the frameworks' names.
 
 use libprocess::http::Request;
-use mesos_protocol::internal::schedulers::{Location, ROUTE};
+use mesos_protocol::messages::schedulers::{Location, ROUTE};
 
 use super::{ANSWER_MAX, Remote, decoded, escaped};
 use crate::{failure::Failure, table::printable};

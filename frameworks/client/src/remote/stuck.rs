@@ -2,7 +2,7 @@
 
 use std::{fmt, net::SocketAddr, time::Duration};
 
-use libprocess::{Node, http::Request, internal::waits::Explanation, time::secs};
+use libprocess::{Node, http::Request, time::secs, waits::Explanation};
 use serde::Deserialize;
 
 use super::Remote;

@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, sync::PoisonError};
 
 use libprocess::http::Request;
-use mesos_protocol::internal::task_nodes::{MASTER_ROUTE, Stage};
+use mesos_protocol::messages::task_nodes::{MASTER_ROUTE, Stage};
 use serde::Deserialize;
 
 use super::{AGENTS_WITHIN, Remote, escaped};

@@ -39,7 +39,7 @@ pub fn read_text(file: &Path) -> Result<String, Failure> {
     {
         return Err(failed("the file is larger than 4 MiB".into()));
     }
-    mesos_driver::internal::json_text(&bytes).map_err(|error| match error {
+    mesos_driver::json::text(&bytes).map_err(|error| match error {
         mesos_driver::json::Error::Syntax(why) => failed(why),
         other => failed(other.to_string()),
     })

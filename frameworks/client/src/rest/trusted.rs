@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use libprocess::http::{Request, Response};
-use mesos_protocol::internal::schedulers::Location;
+use mesos_protocol::messages::schedulers::Location;
 use serde::Deserialize;
 
 use super::locate::ROUTE;

@@ -7,9 +7,9 @@ use std::{
     path::Path,
 };
 
-use mesos_fetcher::{context, internal::upload_mode};
-use mesos_framework::internal::upload::content_of;
-use mesos_protocol::internal::uploads::{Kind, MAX_FILE_BYTES, Upload};
+use mesos_fetcher::{context, upload_mode};
+use mesos_framework::upload::content_of;
+use mesos_protocol::uploads::{Kind, MAX_FILE_BYTES, Upload};
 
 /// A file, or a packed directory, with its checksum.
 #[derive(Debug)]

@@ -1,6 +1,6 @@
 //! Finds the workload, instance or task that a name stands for.
 
-use mesos_driver::internal::nearest;
+use mesos_driver::json::nearest;
 
 use super::{MAX_LISTED, Workload, Workloads, tasks};
 use crate::{

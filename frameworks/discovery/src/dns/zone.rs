@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use serde_json::Value;
 
 use super::{
@@ -19,7 +19,7 @@ use crate::{items, port, text};
 const MAX_PORTS: usize = 128;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[allow(missing_docs, reason = "internal")]
+#[allow(missing_docs, reason = "only this workspace uses it")]
 pub enum Data {
     Alias(String),
     Address(IpAddr),

@@ -10,7 +10,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use libprocess::internal::{Durability, FileAccess, replace_file};
+use libprocess::os::{Durability, FileAccess, replace_file};
 
 use super::stamps::files_of;
 

@@ -8,7 +8,7 @@ use std::{
 };
 
 use libprocess::{
-    internal::collections::Collect,
+    collections::Collect,
     time::{hours, millis},
 };
 use mesos_protocol::units::parse_duration;

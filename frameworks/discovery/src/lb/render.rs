@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 
 use super::{
     Config,

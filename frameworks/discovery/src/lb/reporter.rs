@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess::{internal::collections::Collect, prelude::*};
+use libprocess::{collections::Collect, prelude::*};
 use serde_json::{Value, json};
 
 use super::{

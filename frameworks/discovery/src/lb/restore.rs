@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use serde_json::Value;
 
 use super::labels::{Readiness, readiness};

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use serde_json::Value;
 
 use super::{

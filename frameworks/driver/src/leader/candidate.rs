@@ -4,14 +4,11 @@ use std::{collections::VecDeque, iter, marker::PhantomData, net::SocketAddr, pin
 
 use libprocess::{
     Actor, Context, Exit, ExitNotice, Inspection, Node, Pid, SpawnError,
+    conditions::{Monitor, MonitorGuard},
     http::Access,
-    internal::{
-        NodeInternal,
-        conditions::{Monitor, MonitorGuard},
-    },
     time::{millis, secs},
 };
-use mesos_access::{internal::awaits_policy, security::Security};
+use mesos_access::security::{Security, awaits_policy};
 use parking_lot::Mutex;
 use serde_json::json;
 

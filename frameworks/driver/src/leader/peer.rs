@@ -11,7 +11,7 @@ use libprocess::{
     http::{Request, Response},
     time::secs,
 };
-use mesos_access::{Caller, internal::SecurityInternal, security::Security};
+use mesos_access::{Caller, security::Security};
 use nix::unistd::geteuid;
 use serde::Deserialize;
 

@@ -1,7 +1,7 @@
 //! The frameworks that announce a section of the web UI. A framework's page cannot ask a master, which is another origin.
 
 use libprocess::{Exit, Node, http::Response, time::secs};
-use mesos_access::{Approver, internal::awaits_policy};
+use mesos_access::{Approver, security::awaits_policy};
 use mesos_protocol::{framework::FrameworkInfo, roles::Role};
 use serde::Deserialize;
 use serde_json::{Value, json};

@@ -25,7 +25,7 @@ impl Location {
     }
 
     /// The location of an agent that the master lists.
-    pub(crate) fn of_agent(hostname: &str, attributes: &Attributes, domain: Option<&Domain>) -> Location {
+    pub fn of_agent(hostname: &str, attributes: &Attributes, domain: Option<&Domain>) -> Location {
         let Location(mut fields) = Location::of_host(hostname);
         if let Some(domain) = domain {
             fields.extend([("@region".to_owned(), domain.region.clone()), ("@zone".to_owned(), domain.zone.clone())]);
@@ -41,12 +41,12 @@ impl Location {
     }
 
     /// The location of an agent of which only the host name is known.
-    pub(crate) fn of_host(hostname: &str) -> Location {
+    pub fn of_host(hostname: &str) -> Location {
         Location(BTreeMap::from([(HOSTNAME.to_owned(), hostname.to_owned())]))
     }
 
     /// The agent's name for messages. The agents of `mesos local` share a host name, and differ in the attribute `name`.
-    pub(crate) fn display_name(&self) -> &str {
+    pub fn display_name(&self) -> &str {
         match (self.hostname(), self.get("name")) {
             ("localhost", Some(name)) => name,
             (hostname, _) => hostname,
@@ -59,7 +59,8 @@ impl Location {
     }
 
     /// Whether the agent is in another region than the masters, and none of these fields of constraints asks for that.
-    pub(crate) fn is_too_remote<'a>(&self, mut fields: impl Iterator<Item = &'a str>) -> bool {
+    #[doc(hidden)]
+    pub fn is_too_remote<'a>(&self, mut fields: impl Iterator<Item = &'a str>) -> bool {
         self.0.contains_key(Offer::MASTER_REGION) && !fields.any(|field| field == "@region" || field == "@zone")
     }
 
@@ -134,7 +135,7 @@ impl Constraint {
     }
 
     /// Whether it depends on where the other tasks are.
-    pub(crate) fn counts_tasks(&self) -> bool {
+    pub fn counts_tasks(&self) -> bool {
         matches!(self.rule, Rule::Cluster | Rule::MaxPer(_) | Rule::GroupBy(_))
     }
 

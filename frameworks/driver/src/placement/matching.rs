@@ -65,7 +65,7 @@ impl Needs {
     }
 
     /// The host ports, with 0 for any.
-    pub(crate) fn host_ports(&self) -> &[u16] {
+    pub fn host_ports(&self) -> &[u16] {
         &self.ports
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use libprocess::internal::collections::LookupMap;
+use libprocess::collections::LookupMap;
 use mesos_protocol::{ids::TaskId, status::TaskState};
 
 /// Maximum terminal tasks kept. The last updates of older ones were acknowledged long ago.

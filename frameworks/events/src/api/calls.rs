@@ -3,7 +3,10 @@
 use std::{fmt::Debug, net::SocketAddr, time::Duration};
 
 use libprocess::{prelude::*, router::Router};
-use mesos_access::{Approver, internal::is_topic, policy::Grant};
+use mesos_access::{
+    Approver,
+    policy::{Grant, is_topic},
+};
 use mesos_protocol::values::Blob;
 
 use crate::{

@@ -8,7 +8,7 @@ use libprocess::{
 };
 use mesos_access::{
     Approver,
-    internal::shares::{Slot, Slots},
+    shares::{Slot, Slots},
 };
 use serde::de::DeserializeOwned;
 

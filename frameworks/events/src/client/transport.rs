@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, time::Duration};
 
 use libprocess::{AskError, Node, http::Request, time::secs};
-use mesos_framework::internal::root_cause;
+use mesos_framework::fetch::root_cause;
 
 use crate::Error;
 

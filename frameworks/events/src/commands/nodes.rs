@@ -5,7 +5,7 @@ use std::{cell::RefCell, net::SocketAddr, time::Duration};
 use clap::Args;
 use libprocess::{Node, os::blocking};
 use mesos_client::{failure::Failure, remote::node_at, rest::Rest};
-use mesos_services::internal::commands::{self as services, SchedulerFlags};
+use mesos_services::commands::{self as services, SchedulerFlags};
 
 use crate::{
     Error,

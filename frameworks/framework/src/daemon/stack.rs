@@ -8,7 +8,7 @@ use libprocess::{
     time::{millis, secs},
 };
 use mesos_protocol::{
-    internal::schedulers::{self, STACK_VARIABLE, StackScheduler},
+    messages::schedulers::{self, STACK_VARIABLE, StackScheduler},
     roles::Role,
 };
 
@@ -44,10 +44,7 @@ pub(super) fn apply(scheduler: &StackScheduler, settings: &mut Settings) {
 pub(super) async fn report_ready(node: Node, name: String) {
     let mut request = Request::get(schedulers::ROUTE);
     request.query.insert("name".to_owned(), name);
-    while !mesos_driver::internal::call_master(&node, request.clone(), POLL_TIMEOUT)
-        .await
-        .is_ok_and(|found| found.is_success())
-    {
+    while !mesos_driver::call_master(&node, request.clone(), POLL_TIMEOUT).await.is_ok_and(|found| found.is_success()) {
         node.sleep(POLL_INTERVAL).await;
     }
     if let Err(error) = mesos_node::ready::report(&node).await {

@@ -7,7 +7,6 @@ use futures_util::{StreamExt, stream::BoxStream};
 use super::{FetchError, Fetched};
 
 /// A response whose body has not been read.
-#[allow(missing_docs, reason = "internal")]
 pub struct Opened {
     pub status: u16,
     pub content_type: String,

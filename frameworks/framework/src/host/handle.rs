@@ -10,10 +10,7 @@ use std::{
     },
 };
 
-use libprocess::{
-    internal::{Variant, VariantNames, calls},
-    prelude::*,
-};
+use libprocess::{Variant, VariantNames, http::calls, prelude::*};
 use mesos_access::{Approver, security::Security};
 
 use super::{Host, Message};

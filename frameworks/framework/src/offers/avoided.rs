@@ -32,7 +32,7 @@ impl Avoided {
 
 impl Step {
     /// Stops or resumes launching on some agents. Their tasks stay. This is not stored, so declare it again after a load.
-    pub(crate) fn avoid(&mut self, agents: Avoid, is_avoided: bool) {
+    pub fn avoid(&mut self, agents: Avoid, is_avoided: bool) {
         let avoided = &mut self.queue.avoided;
         match (agents, is_avoided) {
             (Avoid::Agent(agent), true) => _ = avoided.agents.insert(agent),

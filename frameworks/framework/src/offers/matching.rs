@@ -8,13 +8,10 @@ use std::{
 };
 
 use libprocess::{
-    internal::{
-        backoff,
-        collections::{Collect, LookupMap},
-    },
+    backoff,
+    collections::{Collect, LookupMap},
     time::{millis, mins, secs},
 };
-use mesos_driver::internal::LocationInternal;
 use mesos_driver::placement::{Available, Matched, Missing, Needs, Placed};
 use mesos_protocol::{
     executor::ExecutorInfo,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use mesos_driver::placement::{Available, Location, Placed};
 use mesos_protocol::{
     ids::{AgentId, TaskId},

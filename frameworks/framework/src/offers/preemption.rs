@@ -20,7 +20,7 @@ impl Step {
     /// make one of an owner's queued tasks fit. The framework has to end them, and the owner then goes first in the queue.
     ///
     /// `free` are recent offers, whose resources count too. The search visits every task.
-    pub(crate) fn preempt_for(
+    pub fn preempt_for(
         &mut self,
         owner: &str,
         free: impl IntoIterator<Item = Offer>,

@@ -1,6 +1,5 @@
 //! Matches the demands of replicas: spreads them over the offers, makes their reservations, and finds those again.
 
-use mesos_driver::internal::NeedsInternal;
 use mesos_driver::placement::{Available, Location, Matched, Missing, Needs};
 use mesos_protocol::{
     ids::AgentId,

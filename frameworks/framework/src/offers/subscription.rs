@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess::{internal::collections::Collect, time::mins};
+use libprocess::{collections::Collect, time::mins};
 use mesos_driver::{Driver, Event, RoleSet};
 use mesos_protocol::{
     constraints::OfferConstraints,

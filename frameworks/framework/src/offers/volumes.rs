@@ -17,24 +17,24 @@ use crate::{
 
 impl Demand {
     /// Creates a volume, and calls [`on_reserved`](crate::Framework::on_reserved). The id is also its path in a sandbox.
-    pub(crate) fn new_volume(agent: AgentId, id: String, mebibytes: f64) -> Demand {
+    pub fn new_volume(agent: AgentId, id: String, mebibytes: f64) -> Demand {
         Demand::new(Needs::new(0.0, 0.0, mebibytes).roles([Role::any()])).for_replica(Kind::Volume { agent, id })
     }
 
     /// Gives these [kept](Step::keep_volume) volumes to the executor of a [task group on one agent](Self::task_group).
-    pub(crate) fn volumes(self, volumes: BTreeSet<String>) -> Demand {
+    pub fn volumes(self, volumes: BTreeSet<String>) -> Demand {
         Demand { volumes, ..self }
     }
 }
 
 impl Step {
     /// Lets demands use a volume. This is not stored.
-    pub(crate) fn keep_volume(&mut self, id: &str, role: &Role) {
+    pub fn keep_volume(&mut self, id: &str, role: &Role) {
         self.own(id, role, true);
     }
 
     /// The volumes that frameworks of this kind have among an agent's resources, by id.
-    pub(crate) fn volumes_in(&self, resources: &Resources) -> BTreeMap<String, Reserved> {
+    pub fn volumes_in(&self, resources: &Resources) -> BTreeMap<String, Reserved> {
         self.claims.keys.offered(&resources.persistent_volumes())
     }
 }

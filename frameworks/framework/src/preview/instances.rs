@@ -1,10 +1,8 @@
 //! What a rollout does to each instance.
 
 use super::*;
-use mesos_driver::internal::NeedsInternal;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[allow(missing_docs, reason = "internal")]
 pub struct Instance {
     pub name: String,
     pub agent: AgentId,
@@ -15,7 +13,6 @@ pub struct Instance {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[allow(missing_docs, reason = "internal")]
 pub enum InstanceEffect {
     Keep,
     Restart,
@@ -24,7 +21,6 @@ pub enum InstanceEffect {
 
 /// The resources of one instance.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[allow(missing_docs, reason = "internal")]
 pub struct Size {
     pub cpus: f64,
     pub mem: f64,

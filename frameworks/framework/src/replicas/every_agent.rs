@@ -106,7 +106,7 @@ impl Replicas {
     }
 
     /// The id and host name of the agent that a replica of a group on every agent is meant for.
-    pub(crate) fn assigned_agent<'a>(&'a self, index: u32, step: &'a Step) -> Option<(&'a AgentId, &'a str)> {
+    pub fn assigned_agent<'a>(&'a self, index: u32, step: &'a Step) -> Option<(&'a AgentId, &'a str)> {
         let agent = self.coverage.as_ref()?.agent(index)?;
         Some((agent, step.agents.get(agent)?.location.hostname()))
     }

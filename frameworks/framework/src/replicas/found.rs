@@ -25,7 +25,7 @@ pub struct Found<'a> {
 impl Replicas {
     /// Makes a task that of a replica, unless the replica has a better one among `active`, or has another volume. Returns
     /// whether it did.
-    pub(crate) fn take_over(&mut self, index: u32, found: Found<'_>, active: &ActiveTasks<'_>, step: &mut Step) -> bool {
+    pub fn take_over(&mut self, index: u32, found: Found<'_>, active: &ActiveTasks<'_>, step: &mut Step) -> bool {
         let Found { task, version, configuration, ports } = found;
         let home = self.replicas.get(&index).and_then(|replica| replica.home.as_ref());
         let is_at_home = home.map(|home| &home.id) == task.reservation.as_ref();

@@ -45,7 +45,7 @@ impl Replicas {
     }
 
     /// Makes a replica without a reservation the replacement of one whose site is not known.
-    pub(crate) fn replace_unknown(&mut self, index: u32, ports: usize, step: &mut Step) {
+    pub fn replace_unknown(&mut self, index: u32, ports: usize, step: &mut Step) {
         if let Some(replica) = self.edit(index) {
             replica.replaced = Some(Site::unknown(ports));
         }
@@ -73,7 +73,7 @@ impl Replicas {
     }
 
     /// The ports that a replica would have on a reservation, or why it cannot [adopt](Self::adopt) that.
-    pub(crate) fn ports_of(unknown: &Unknown, ports: &[u16]) -> Result<Vec<u16>, OtherPorts> {
+    pub fn ports_of(unknown: &Unknown, ports: &[u16]) -> Result<Vec<u16>, OtherPorts> {
         let ranges = unknown.reserved.resources.ranges(&Name::PORTS);
         let reserved: Vec<u16> = ranges.numbers().filter_map(|port| port.try_into().ok()).collect();
         let assigned = assign_ports(ports, &reserved);

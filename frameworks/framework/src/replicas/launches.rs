@@ -163,7 +163,7 @@ impl Replicas {
 
 impl Replica {
     /// Whether its group on every agent has stopped waiting for its launch, because its agent is full.
-    pub(crate) fn is_deferred(&self) -> bool {
+    pub fn is_deferred(&self) -> bool {
         self.queued.as_ref().is_some_and(|queued| queued.is_deferred)
     }
 

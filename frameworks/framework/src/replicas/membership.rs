@@ -45,7 +45,7 @@ impl Replicas {
     }
 
     /// Makes all replicas new, so that they form their group again. They keep their tasks and reservations.
-    pub(crate) fn disband(&mut self, step: &mut Step) {
+    pub fn disband(&mut self, step: &mut Step) {
         for (index, replica) in &mut self.replicas {
             replica.on_disbanded();
             self.edited.insert(*index);

@@ -182,7 +182,7 @@ impl Replica {
     }
 
     /// Whether it belongs to the current batch of an update.
-    pub(crate) fn is_updating(&self) -> bool {
+    pub fn is_updating(&self) -> bool {
         matches!(self.stage(), Stage::Updating { .. })
     }
 
@@ -191,7 +191,7 @@ impl Replica {
     }
 
     /// Whether it has a volume on which a task may have run.
-    pub(crate) fn may_have_data(&self) -> bool {
+    pub fn may_have_data(&self) -> bool {
         self.home.as_ref().is_some_and(|home| home.has_volume() && home.is_confirmed)
     }
 

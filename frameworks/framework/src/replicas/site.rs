@@ -1,6 +1,5 @@
 //! Where a replica runs, and the reservation that keeps a stateful one there.
 
-use mesos_driver::internal::LocationInternal;
 use mesos_driver::placement::Location;
 use mesos_protocol::{
     ids::AgentId,

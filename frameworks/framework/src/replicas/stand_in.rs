@@ -19,7 +19,7 @@ pub struct Principal {
 
 impl Replicas {
     /// For the [target](super::Target::stands_in_for) of a replica's stand-in. `None` if it has no reservation.
-    pub(crate) fn principal(&self, index: u32) -> Option<Principal> {
+    pub fn principal(&self, index: u32) -> Option<Principal> {
         let agent = self.replicas.get(&index)?.home.as_ref()?.site.agent.clone();
         let others = self.replicas.iter().filter(|(other, _)| **other != index);
         let others = others.filter_map(|(_, replica)| Some(replica.home.as_ref()?.site.clone())).collect();
@@ -27,7 +27,7 @@ impl Replicas {
     }
 
     /// Gives the stand-in's reservation to a replica, which stays a member. Its own becomes unknown. The tasks of both stop.
-    pub(crate) fn move_to(&mut self, index: u32, mut stand_in: Replicas, step: &mut Step) {
+    pub fn move_to(&mut self, index: u32, mut stand_in: Replicas, step: &mut Step) {
         let home = stand_in.replicas.get_mut(&0).and_then(|replica| replica.home.take());
         if let Some(home) = home
             && let Some(replica) = self.edit(index)
@@ -42,7 +42,7 @@ impl Replicas {
     }
 
     /// Stops a stand-in, and deletes its records.
-    pub(crate) fn dismiss(mut self, dismissal: Dismissal, step: &mut Step) {
+    pub fn dismiss(mut self, dismissal: Dismissal, step: &mut Step) {
         step.cancel(&self.owner(0));
         if dismissal == Dismissal::Forget
             && let Some(home) = self.replicas.get_mut(&0).and_then(|replica| replica.home.take())

@@ -19,7 +19,6 @@ pub fn directory(framework: impl Display, executor: impl Display) -> String {
 
 /// The last lines of a task's stderr, or of its stdout if stderr is empty.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[allow(missing_docs, reason = "internal")]
 pub struct Excerpt {
     pub stream: String,
     pub lines: Vec<String>,
@@ -44,14 +43,12 @@ impl Excerpt {
 }
 
 /// A file on an agent. One that does not exist is empty.
-#[allow(missing_docs, reason = "internal")]
 pub struct File<'a> {
     pub node: &'a Node,
     pub agent: SocketAddr,
     pub path: &'a str,
 }
 
-#[allow(missing_docs, reason = "internal")]
 impl File<'_> {
     /// The offset of the last `count` lines.
     pub async fn start_of_last_lines(&self, count: u64) -> Result<u64, ApiError> {
@@ -98,7 +95,6 @@ pub struct LastLines {
     count: u64,
 }
 
-#[allow(missing_docs, reason = "internal")]
 impl LastLines {
     pub fn new(part: Range<u64>, count: u64) -> LastLines {
         // A line break in the last byte starts no line.

@@ -1,6 +1,6 @@
 //! Writes values as JSON, and refuses those that the next leader would not load as they were written.
 
-use libprocess::wire::internal::Nulls;
+use libprocess::wire::Nulls;
 use mesos_driver::state::Write;
 use serde::Serialize;
 

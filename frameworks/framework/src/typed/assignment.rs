@@ -9,7 +9,7 @@ use std::{
 };
 
 use libprocess::prelude::*;
-use mesos_executors::{driver::Driver, internal::DriverInternal};
+use mesos_executors::driver::Driver;
 use mesos_node::{results, values::Encoded};
 use mesos_protocol::{
     ids::TaskId,

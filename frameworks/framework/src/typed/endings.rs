@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use libprocess::{internal::backoff, time::secs};
+use libprocess::{backoff, time::secs};
 use mesos_protocol::{
     ids::AgentId,
     status::{Reason, Source, TaskState, TaskStatus},

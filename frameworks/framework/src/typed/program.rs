@@ -3,14 +3,14 @@
 use std::{fs::File, io, sync::Arc, time::Duration};
 
 use libprocess::{Node, time::mins};
-use mesos_driver::internal::call_master;
+use mesos_driver::call_master;
 use mesos_protocol::{
     executor::ExecutorInfo,
     ids::{ExecutorId, TaskId},
-    internal::uploads::{Files, Kind, Upload},
     prelude::CommandInfo,
     resources::Resources,
     roles::Role,
+    uploads::{Files, Kind, Upload},
 };
 
 use crate::{
@@ -74,7 +74,7 @@ impl Program {
 }
 
 /// The command under which a simulated agent knows the executor of `F`.
-pub(crate) fn simulated_command<F: Framework>() -> &'static str {
+pub fn simulated_command<F: Framework>() -> &'static str {
     std::any::type_name::<F>()
 }
 

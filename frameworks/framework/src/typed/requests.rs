@@ -10,7 +10,7 @@ use std::{
 use mesos_node::values::{Encoded, ValueError};
 use mesos_protocol::{
     ids::{AgentId, ExecutorId},
-    internal::labels::TaskLabel,
+    labels::TaskLabel,
     resources::Name,
     task::TaskDraft,
 };

@@ -13,7 +13,6 @@ use std::{
 use libprocess::{Relation, SpawnError, prelude::*};
 use mesos_executors::{
     driver::{self, Driver, Event},
-    internal::DriverInternal,
     kill_policy,
 };
 use mesos_protocol::{
@@ -39,11 +38,11 @@ const MAX_ERROR_CHARS: usize = 4096;
 
 /// Runs the executor as the whole program.
 pub(crate) fn main<F: Framework>() -> ExitCode {
-    mesos_executors::internal::main_with::<Runner>(|driver| Args { owns_process: true, ..Args::new::<F>(driver) })
+    mesos_executors::driver::main_with::<Runner>(|driver| Args { owns_process: true, ..Args::new::<F>(driver) })
 }
 
 /// Runs the executor on a simulated node.
-pub(crate) async fn run<F: Framework>(node: &Node, environment: Vec<(String, String)>) -> Exit {
+pub async fn run<F: Framework>(node: &Node, environment: Vec<(String, String)>) -> Exit {
     driver::run::<Runner>(node, environment, Args::new::<F>).await
 }
 

@@ -6,10 +6,10 @@ use std::{
 };
 
 use libprocess::{
-    internal::collections::{Collect, LookupMap},
+    collections::{Collect, LookupMap},
     time::{mins, secs},
 };
-use mesos_protocol::{internal::labels::ReservationLabel, offer::Offer, operation::Operation, roles::Role};
+use mesos_protocol::{labels::ReservationLabel, offer::Offer, operation::Operation, roles::Role};
 
 use super::{LabelKeys, Reserved, Unknown, UnknownVolumes, lost::Lost, requests};
 use crate::{

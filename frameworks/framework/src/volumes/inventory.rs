@@ -160,7 +160,7 @@ impl Listing {
         let mut next = Some(String::new());
         while let Some(after) = next {
             let path = format!("{path}&after={}", escape(&after));
-            let Some(page) = mesos_driver::internal::read_master_if_served::<Page>(node, &path, READ_TIMEOUT).await? else {
+            let Some(page) = mesos_driver::read_master_if_served::<Page>(node, &path, READ_TIMEOUT).await? else {
                 break;
             };
             if let Some(time) = page.restored_at {

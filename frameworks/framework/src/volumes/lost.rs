@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess::{Exit, internal::collections::Collect};
+use libprocess::{Exit, collections::Collect};
 use mesos_protocol::ids::TaskId;
 
 use super::{
@@ -58,30 +58,30 @@ fn group_of(id: &str) -> Option<&str> {
 
 impl Step {
     /// The lost volumes whose ids start with `prefix`, as far as they have been listed or offered.
-    pub(crate) fn lost_volumes(&self, prefix: &str) -> Vec<Unknown> {
+    pub fn lost_volumes(&self, prefix: &str) -> Vec<Unknown> {
         let mut volumes = self.claims.unknown.list(prefix);
         volumes.retain(|unknown| self.is_lost(unknown));
         volumes
     }
 
     /// Whether an unknown reservation has a volume that no user has given up.
-    pub(crate) fn is_lost(&self, unknown: &Unknown) -> bool {
+    pub fn is_lost(&self, unknown: &Unknown) -> bool {
         !self.claims.lost.released.contains_key(&unknown.reserved.owner) && !unknown.reserved.volume_ids().is_empty()
     }
 
     /// The reservations that are to be destroyed, and that the master's last list still had.
-    pub(crate) fn undestroyed_volumes(&self) -> &[Unknown] {
+    pub fn undestroyed_volumes(&self) -> &[Unknown] {
         &self.claims.lost.undestroyed
     }
 
     /// Asks the master for its list of volumes.
-    pub(crate) fn list_volumes(&mut self) -> Ticket {
+    pub fn list_volumes(&mut self) -> Ticket {
         self.claims.lost.inventory.request()
     }
 
     /// Whether the current master has listed its volumes, and has done so for `ticket`. If not, the timer with the group's name
     /// is due when it has.
-    pub(crate) fn await_volumes(&mut self, group: &str, ticket: Ticket) -> bool {
+    pub fn await_volumes(&mut self, group: &str, ticket: Ticket) -> bool {
         let lost = &mut self.claims.lost;
         let is_listed = lost.first_read.is_some_and(|first| lost.inventory.is_complete(first.max(ticket)));
         if !is_listed {
@@ -91,23 +91,24 @@ impl Step {
     }
 
     /// See [`Inventory::has_searched_tasks`].
-    pub(crate) fn has_searched_tasks(&self) -> bool {
+    pub fn has_searched_tasks(&self) -> bool {
         self.claims.lost.inventory.has_searched_tasks()
     }
 
     /// See [`Inventory::recent_restore`].
-    pub(crate) fn recent_restore(&self) -> Option<&Restore> {
+    pub fn recent_restore(&self) -> Option<&Restore> {
         self.claims.lost.inventory.recent_restore(self.now)
     }
 
     /// See [`Inventory::on_agents_awaited`].
-    pub(crate) fn on_agents_awaited(&mut self) {
+    #[doc(hidden)]
+    pub fn on_agents_awaited(&mut self) {
         self.claims.lost.inventory.on_agents_awaited(self.now);
     }
 
     /// Whether a group may launch, because no unrecorded task is about to be found. If not, the timer with the group's name is
     /// due when that has changed.
-    pub(crate) fn await_tasks(&mut self, group: &str) -> bool {
+    pub fn await_tasks(&mut self, group: &str) -> bool {
         let lost = &mut self.claims.lost;
         let is_searching = lost.inventory.is_searching_tasks();
         if is_searching {
@@ -117,7 +118,7 @@ impl Step {
     }
 
     /// Records that a user has given a volume up, and kills a task that still runs on it.
-    pub(crate) fn release_volume(&mut self, id: &str) {
+    pub fn release_volume(&mut self, id: &str) {
         self.release_until(id, self.now + requests::LIFETIME);
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use mesos_protocol::{
     container::Volume,
-    internal::labels::ReservationLabel,
+    labels::ReservationLabel,
     prelude::*,
     resources::{DiskInfo, InvalidResource, Reservation},
     values::Labels,
@@ -132,18 +132,18 @@ impl Reserved {
     }
 
     /// The size of all its volumes, in MiB.
-    pub(crate) fn volume_size(&self) -> f64 {
+    pub fn volume_size(&self) -> f64 {
         let volumes = self.resources.iter().filter(|resource| resource.is_persistent_volume());
         volumes.filter_map(Resource::scalar).map(Scalar::as_f64).sum()
     }
 
     /// The [data set](crate::replicas::Target::data_set) of the replica that made it. Those of release 0.3.0 have none.
-    pub(crate) fn data_set(&self) -> Option<&str> {
+    pub fn data_set(&self) -> Option<&str> {
         self.label(ReservationLabel::DataSet.key())
     }
 
     /// When a replica with a data set made it, in milliseconds since the Unix epoch.
-    pub(crate) fn created(&self) -> Option<u64> {
+    pub fn created(&self) -> Option<u64> {
         self.label(ReservationLabel::Created.key())?.parse().ok()
     }
 

@@ -26,7 +26,8 @@ pub struct Unknown {
 
 impl Unknown {
     /// A reservation as an offer shows it.
-    pub(crate) fn offered(reserved: Reserved, offer: &Offer, now: Duration) -> Unknown {
+    #[doc(hidden)]
+    pub fn offered(reserved: Reserved, offer: &Offer, now: Duration) -> Unknown {
         let offer = Offer { resources: reserved.resources.clone(), ..offer.clone() };
         Unknown { reserved, offer, seen: now, tasks: Vec::new() }
     }
@@ -43,7 +44,8 @@ impl UnknownVolumes {
     }
 
     /// Like [`insert`](Self::insert), for a reservation that the master has listed.
-    pub(crate) fn add(&mut self, unknown: Unknown) -> bool {
+    #[doc(hidden)]
+    pub fn add(&mut self, unknown: Unknown) -> bool {
         if self.0.len() >= MAX_LISTED && !self.0.contains_key(&unknown.reserved.owner) {
             return false;
         }

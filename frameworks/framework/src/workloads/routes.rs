@@ -10,7 +10,6 @@ use libprocess::{
     http::{Request, Response},
     time::secs,
 };
-use mesos_access::internal::UserInternal;
 use mesos_driver::access::{Action, Approver, Grant};
 use serde::Deserialize;
 use serde_json::json;

@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use mesos_framework::internal::DemandInternal;
 use mesos_framework::prelude::*;
 use serde::Deserialize;
 use serde_json::{Value, json};

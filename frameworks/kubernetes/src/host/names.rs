@@ -5,7 +5,7 @@ use std::{
     net::{IpAddr, Ipv4Addr},
 };
 
-use mesos_discovery::internal::Data;
+use mesos_discovery::dns::Data;
 use serde::Deserialize;
 use serde_json::Value;
 

@@ -8,8 +8,7 @@ use std::{fs, net::Ipv4Addr, path::Path};
 use ipnet::Ipv4Net;
 use libprocess::{
     Exit,
-    internal::{Durability, FileAccess},
-    os::process::Launch,
+    os::{Durability, FileAccess, process::Launch},
 };
 use mesos_fetcher::subprocess;
 use serde_json::{Value, json};
@@ -122,7 +121,7 @@ pub(super) fn replace_file(path: &Path, content: &str) -> Result<(), Exit> {
     let write = || {
         let temporary = path.with_extension("new~");
         fs::create_dir_all(path.parent().unwrap_or(path))?;
-        libprocess::internal::replace_file_via(path, &temporary, content.as_bytes(), FileAccess::Umask, Durability::Unsynced)
+        libprocess::os::replace_file_via(path, &temporary, content.as_bytes(), FileAccess::Umask, Durability::Unsynced)
     };
     write().map_err(|error| Exit::failed(format!("cannot write {}: {error}", path.display())))
 }

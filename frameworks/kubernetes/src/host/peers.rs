@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, net::Ipv4Addr};
 
 use ipnet::Ipv4Net;
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use serde_json::Value;
 
 use super::ARCH_LABEL;

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, io};
 
 use libprocess::http::Request;
 use mesos_framework::prelude::*;
-use mesos_http::internal::session::{resize, stdin};
+use mesos_http::session::{resize, stdin};
 use mesos_protocol::{container::TtyInfo, task::CommandInfo};
 use serde::Deserialize;
 use serde_json::{Value, json};

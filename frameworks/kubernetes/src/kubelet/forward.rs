@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, io};
 
 use futures_util::{StreamExt, stream};
-use mesos_http::internal::session::stdin;
+use mesos_http::session::stdin;
 use mesos_protocol::task::CommandInfo;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 

@@ -123,7 +123,7 @@ impl<'a> Log<'a> {
             let size = sandbox::size(node, log.source.agent, &path).await?;
             let offset = match tail_lines {
                 Some(lines) => {
-                    let file = mesos_framework::internal::File { node, agent: log.source.agent, path: &path };
+                    let file = mesos_framework::sandbox::File { node, agent: log.source.agent, path: &path };
                     // The file may have grown since its size was read.
                     file.start_of_last_lines(lines).await.map_err(|why| ApiError::new(502, why.to_string()))?.min(size)
                 }
@@ -158,7 +158,7 @@ impl<'a> Log<'a> {
                 if length == 0 {
                     continue;
                 }
-                let remote = mesos_framework::internal::File { node: self.node, agent: self.source.agent, path: &file.path };
+                let remote = mesos_framework::sandbox::File { node: self.node, agent: self.source.agent, path: &file.path };
                 let (start, piece) = remote.read(file.offset, length).await?;
                 if !piece.is_empty() {
                     file.offset = start + piece.len() as u64;

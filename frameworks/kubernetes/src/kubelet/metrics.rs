@@ -8,7 +8,7 @@ use std::{
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use futures_util::{StreamExt, stream};
-use libprocess::{Exit, http::Request, internal::collections::Collect};
+use libprocess::{Exit, collections::Collect, http::Request};
 use mesos_framework::prelude::*;
 use mesos_v1::{
     ResourceStatistics,
@@ -197,8 +197,7 @@ impl Kubelet {
 
     async fn sample(&self, agent: SocketAddr) -> Option<BTreeMap<String, Box<ResourceStatistics>>> {
         let get_containers = Some(call::GetContainers { show_nested: Some(true), show_standalone: None });
-        let request =
-            mesos_http::internal::session::request(call::Type::GetContainers, Call { get_containers, ..Call::default() });
+        let request = mesos_http::session::request(call::Type::GetContainers, Call { get_containers, ..Call::default() });
         let response = session::ask(&self.node, agent, request).await;
         let listed =
             response.inspect_err(|error| tracing::warn!(%agent, "cannot measure the pods: {error}")).ok()?.get_containers?;

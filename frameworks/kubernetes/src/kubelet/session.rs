@@ -7,7 +7,7 @@ use libprocess::{
     http::{Reader, Request, Response},
 };
 use mesos_framework::prelude::*;
-use mesos_http::internal::session;
+use mesos_http::session;
 use mesos_protocol::{container::TtyInfo, ids::ContainerId, task::CommandInfo};
 use mesos_v1::{
     agent::{self, Call, ProcessIo, call, process_io::data},
@@ -81,7 +81,7 @@ impl<'a> Session<'a> {
         let wait_container = Some(call::WaitContainer { container_id: Some((&self.id).into()) });
         let request = session::request(call::Type::WaitContainer, Call { wait_container, ..Call::default() });
         let ended = ask(&self.target.node, self.target.agent, request).await?.wait_container.unwrap_or_default();
-        let code = ended.exit_status.map(ExitStatus::from_raw).and_then(mesos_executors::internal::lifecycle::exit_code);
+        let code = ended.exit_status.map(ExitStatus::from_raw).and_then(mesos_executors::lifecycle::exit_code);
         code.ok_or_else(|| lost("its exit status is unknown"))
     }
 }

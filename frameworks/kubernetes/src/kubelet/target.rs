@@ -80,7 +80,7 @@ impl Kubelet {
             Ok::<_, ApiError>((record.agent, request, run.to_owned(), spec.stdin_once))
         });
         let (agent, request, run, has_stdin_once) = found.await.map_err(stepped_down)??;
-        let listed = mesos_framework::internal::sandbox_json(self.node.clone(), agent, request).await?;
+        let listed = mesos_framework::sandbox::json(self.node.clone(), agent, request).await?;
         let executor =
             ContainerId::new(listed[0]["container_id"].as_str().unwrap_or_default()).map_err(|_| name.not_running())?;
         let container = executor.child(&run).map_err(|_| name.not_running())?;

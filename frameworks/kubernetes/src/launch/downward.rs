@@ -1,6 +1,6 @@
 //! The values of the downward API.
 
-use mesos_framework::internal::capacity::Agent;
+use mesos_framework::capacity::Agent;
 use serde_json::json;
 
 use crate::{

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use mesos_executors::internal::lifecycle::{File, Volumes};
-use mesos_framework::internal::capacity::Agent;
+use mesos_executors::lifecycle::{File, Volumes};
+use mesos_framework::capacity::Agent;
 
 use super::{Budget, Objects, Reference, downward};
 use crate::model::{Container, Pod, Volume};

@@ -6,7 +6,7 @@ use std::{
 };
 
 use base64::{Engine, prelude::BASE64_STANDARD};
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use mesos_protocol::container::Secret;
 use serde_json::{Map, Value, json};
 

@@ -1,6 +1,6 @@
 //! Turns probes and hooks into those of the executor.
 
-use mesos_executors::internal::lifecycle::{Headers, Hook, Lifecycle};
+use mesos_executors::lifecycle::{Headers, Hook, Lifecycle};
 use mesos_framework::prelude::*;
 use mesos_protocol::checks::{CheckInfo, CheckProbe, HealthCheck, HealthProbe, IpProtocol};
 

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, path::Path};
 
-use mesos_executors::internal::lifecycle::Volumes;
+use mesos_executors::lifecycle::Volumes;
 use mesos_framework::container::volume;
 use mesos_protocol::container::{SandboxOwner, Secret, Volume, VolumeSource};
 

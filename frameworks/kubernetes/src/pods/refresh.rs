@@ -9,8 +9,8 @@ use std::{
     time::Duration,
 };
 
-use libprocess::{Exit, Node, internal::collections::LookupMap};
-use mesos_executors::internal::lifecycle::{FileUpdate, Receipt};
+use libprocess::{Exit, Node, collections::LookupMap};
+use mesos_executors::lifecycle::{FileUpdate, Receipt};
 use mesos_framework::{Handle, fetch::Fetch, prelude::*};
 use mesos_protocol::ids::ExecutorId;
 

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use libprocess::{Relation, time::secs};
 use mesos_driver::{
-    internal::binding::{self, Subscription},
+    binding::{self, Subscription},
     prelude::{Actor, Context, Driver, Event, Exit, ExitNotice, Filters, Update},
 };
 use mesos_protocol::{ids::Term, master::MasterInfo, messages::master_scheduler::ToScheduler};
@@ -48,7 +48,7 @@ impl Actor for Framework {
 
     async fn start((scheduler, subscription): Self::Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         let audience = Audience::of(&subscription.info);
-        let driver = mesos_driver::internal::subscribe_as(subscription, ctx).await?;
+        let driver = mesos_driver::Driver::subscribe_as(subscription, ctx).await?;
         ctx.every(HEARTBEAT_INTERVAL, "tick", || Message::Tick);
         {
             let mut session = scheduler.session.lock();

@@ -3,7 +3,7 @@
 //! Its defaults are safer than those of Marathon's own routes. A removed app keeps its volumes, an old instance stays until its
 //! successor has stayed up, and what Marathon would ignore in a file is refused.
 
-use libprocess::{http::Response, internal::collections::Collect};
+use libprocess::{collections::Collect, http::Response};
 use serde::Deserialize;
 use serde_json::{Value, json};
 

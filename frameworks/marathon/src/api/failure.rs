@@ -1,7 +1,7 @@
 //! `GET /v2/failure/ID`: the last failed task of an app or pod, with the end of its output.
 
 use libprocess::http::Response;
-use mesos_framework::{internal::Excerpt, sandbox};
+use mesos_framework::sandbox::{self, Excerpt};
 use serde_json::{Value, json};
 
 use super::{Call, ask, ok};

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use libprocess::{http::Response, internal::collections::Collect};
+use libprocess::{collections::Collect, http::Response};
 use serde_json::{Value, json};
 
 use super::{

@@ -1,7 +1,7 @@
 //! `GET /framework`: the queue, the tasks and the workloads of a user, in the form that all frameworks have.
 
-use libprocess::{http::Response, internal::collections::Collect};
-use mesos_framework::{internal::Overview, tasks::Task};
+use libprocess::{collections::Collect, http::Response};
+use mesos_framework::{http::Overview, tasks::Task};
 use serde_json::json;
 
 use super::{Call, ask, ok};

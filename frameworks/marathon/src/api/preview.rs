@@ -2,9 +2,8 @@
 
 use libprocess::http::Response;
 use mesos_framework::{
-    internal::{Instance, InstanceEffect, Size},
     offers::Demand,
-    preview::{Preview, Rollout},
+    preview::{Instance, InstanceEffect, Preview, Rollout, Size},
 };
 use mesos_protocol::container::ContainerKind;
 use serde_json::Value;

@@ -3,7 +3,6 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use libprocess::http::Response;
-use mesos_driver::internal::LocationInternal;
 use mesos_driver::placement::Location;
 use mesos_protocol::resources::{Amount, Resource};
 use serde::Serialize;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use libprocess::{http::Request, internal::collections::Collect};
+use libprocess::{collections::Collect, http::Request};
 use serde_json::{Value, json};
 
 use super::Call;

@@ -67,7 +67,7 @@ impl Call {
             workloads.push(view);
         }
         self.shared.routes.lock().add_to(&mut workloads, self.shared.node.clock().now());
-        Ok(mesos_framework::internal::list_workloads(workloads, &self.request))
+        Ok(mesos_framework::workloads::list_workloads(workloads, &self.request))
     }
 
     pub(super) fn record_routes(&self) -> Response {

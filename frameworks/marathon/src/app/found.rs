@@ -5,8 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use libprocess::internal::collections::Collect;
-use mesos_framework::{internal::inventory::ActiveTask, offers::AgentOffers};
+use libprocess::collections::Collect;
+use mesos_framework::{offers::AgentOffers, volumes::inventory::ActiveTask};
 use mesos_protocol::{ids::TaskId, resources::Name, status::TaskState};
 
 use super::{AppActor, Effect, instance::Instance, launch::Launch, placement::Claim};

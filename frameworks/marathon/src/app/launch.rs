@@ -12,13 +12,11 @@ use mesos_framework::offers::AgentOffers;
 use mesos_protocol::{
     container::{DiscoveryInfo, DiscoveryPort, Secret, Visibility},
     executor::{ExecutorInfo, ExecutorKind},
-    internal::{
-        labels::{TaskLabel, group},
-        usage::charged_to,
-    },
+    labels::{TaskLabel, group},
     prelude::*,
     resources::{Name, ResourceLimits},
     task::{KillPolicy, TaskDraft, Uri},
+    usage::charged_to,
     values::Labels,
 };
 

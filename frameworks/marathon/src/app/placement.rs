@@ -2,12 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use libprocess::{Context, Exit, internal::collections::Collect, time::secs};
-use mesos_driver::internal::LocationInternal;
+use libprocess::{Context, Exit, collections::Collect, time::secs};
 use mesos_driver::placement::{Location, Missing, Needs, Placed};
 use mesos_framework::{
-    internal::{RecentOffers, maintenance::Phase},
-    offers::AgentOffers,
+    maintenance::Phase,
+    offers::{AgentOffers, RecentOffers},
     volumes::Ownership,
 };
 use mesos_protocol::{prelude::*, resources::Name};

@@ -2,9 +2,9 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use mesos_driver::placement::{Constraint, Placed};
-use mesos_framework::internal::maintenance::Phase;
+use mesos_framework::maintenance::Phase;
 
 use super::instance::Instance;
 use crate::{

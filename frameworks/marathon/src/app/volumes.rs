@@ -2,10 +2,9 @@
 
 use std::error::Error;
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use mesos_driver::placement::{Available, Constraint, Location, Placed};
 use mesos_framework::{
-    internal::ReservedInternal,
     offers::AgentOffers,
     volumes::{self, LabelKeys, NewVolume, Ownership, Reserved, Unknown},
 };

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use mesos_driver::internal::Capacity;
+use mesos_driver::access::Capacity;
 
 use super::Catalog;
 use crate::{

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use libprocess::internal::collections::LookupMap;
+use libprocess::collections::LookupMap;
 use serde_json::{Value, json};
 
 use super::Catalog;

@@ -1,6 +1,6 @@
 //! Containers, networks and volumes.
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use serde::{Deserialize, Serialize};
 
 use super::{Labels, app::SecretRef, isolation::LinuxInfo};

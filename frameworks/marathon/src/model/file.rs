@@ -1,6 +1,6 @@
 //! What a file for `mesos app deploy` defines, and which of its members Marathon ignores.
 
-use mesos_driver::internal::{Members, Unknown};
+use mesos_driver::json::{Members, Unknown};
 use serde_json::Value;
 
 use super::{

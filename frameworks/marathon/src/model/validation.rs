@@ -5,7 +5,7 @@ mod isolation;
 use std::collections::BTreeSet;
 
 use mesos_driver::placement::Constraint;
-use mesos_protocol::internal::labels::group;
+use mesos_protocol::labels::group;
 use mesos_protocol::roles::Role;
 use serde_json::Value;
 

@@ -2,9 +2,9 @@
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
-use libprocess::{Context, Exit, internal::collections::Collect, time::millis};
+use libprocess::{Context, Exit, collections::Collect, time::millis};
 use mesos_driver::state::{self, StateError, Write};
-use mesos_framework::internal::batches;
+use mesos_framework::table::batches;
 use serde_json::json;
 
 use super::{Registry, Snapshot, deployment_name};

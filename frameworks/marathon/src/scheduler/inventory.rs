@@ -2,13 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use libprocess::{internal::collections::Collect, prelude::*};
-use mesos_framework::{
-    internal::{
-        UnknownVolumesInternal,
-        inventory::{ActiveTask, Inventory, Listing},
-    },
-    volumes::{Unknown, requests},
+use libprocess::{collections::Collect, prelude::*};
+use mesos_framework::volumes::{
+    Unknown,
+    inventory::{ActiveTask, Inventory, Listing},
+    requests,
 };
 use mesos_protocol::ids::{FrameworkId, TaskId};
 

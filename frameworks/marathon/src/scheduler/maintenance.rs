@@ -1,7 +1,7 @@
-//! Passes inverse offers to the library's [maintenance](mesos_framework::internal::maintenance), and tells the apps which agents to leave.
+//! Passes inverse offers to the library's [maintenance](mesos_framework::maintenance), and tells the apps which agents to leave.
 
 use libprocess::prelude::*;
-use mesos_framework::internal::maintenance::{LONGEST_REFUSAL, Phase, RENEWAL_INTERVAL};
+use mesos_framework::maintenance::{LONGEST_REFUSAL, Phase, RENEWAL_INTERVAL};
 use mesos_protocol::{
     offer::InverseOffer,
     prelude::{AgentId, Filters, Offer},

@@ -12,12 +12,11 @@ use std::{
 
 use futures_util::future::join_all;
 use libprocess::{
-    internal::collections::{Collect, LookupMap},
+    collections::{Collect, LookupMap},
     prelude::*,
 };
 use mesos_framework::{
-    internal::{RoleChange, UnknownInternal, Work},
-    offers::AgentOffers,
+    offers::{AgentOffers, RoleChange, Work},
     volumes::{Reserved, Unknown},
 };
 use mesos_protocol::prelude::{Filters, Offer, OfferId, Operation, Role};

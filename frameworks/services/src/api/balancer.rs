@@ -2,7 +2,7 @@
 
 use mesos_discovery::lb::{LabelProblems, check_app, conflicts};
 use mesos_driver::access::Action;
-use mesos_framework::{internal::StepInternal, prelude::*};
+use mesos_framework::prelude::*;
 use serde_json::{Value, json};
 
 use super::conflict;

@@ -1,8 +1,6 @@
 //! Requests that change a stack without a new revision.
 
 use mesos_driver::access::Action;
-use mesos_framework::internal::ReplicaInternal;
-use mesos_framework::internal::ReplicasInternal;
 use mesos_framework::prelude::*;
 
 use super::{checks::check_unused, conflict, effects, find, find_to_change, shares};

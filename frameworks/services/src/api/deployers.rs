@@ -1,10 +1,7 @@
 //! The grant `deployer`, with which a caller deploys a role's stacks without being a member.
 
-use mesos_driver::{
-    access::{Action, Approver, Caller},
-    internal::ApproverInternal,
-};
-use mesos_framework::{internal::ReplicaInternal, prelude::*};
+use mesos_driver::access::{Action, Approver, Caller};
+use mesos_framework::prelude::*;
 
 use crate::{
     deployment::Deployment,

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use mesos_framework::{
     plan::{Action, Effect, Plan},
     prelude::*,

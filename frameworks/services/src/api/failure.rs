@@ -3,7 +3,11 @@
 use std::net::SocketAddr;
 
 use mesos_driver::access::Action;
-use mesos_framework::{http::Answer, internal::Excerpt, prelude::*, sandbox};
+use mesos_framework::{
+    http::Answer,
+    prelude::*,
+    sandbox::{self, Excerpt},
+};
 use serde_json::{Value, json};
 
 use super::{deployers, find, runs::find_run};

@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 
 use mesos_framework::{
-    internal::{DemandInternal, Instance, InstanceEffect, ReplicaInternal, Size},
     plan::Plan,
-    preview::{Preview, Rollout},
+    preview::{Instance, InstanceEffect, Preview, Rollout, Size},
 };
 use mesos_protocol::container::ContainerKind;
 

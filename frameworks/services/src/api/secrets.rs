@@ -76,7 +76,7 @@ async fn create(node: &Node, stack: &str, secrets: BTreeMap<String, String>) -> 
         let value = BASE64_STANDARD.encode(value.map_err(|why| failed(500, why))?);
         let mut request = Request::post("/master/secrets/put", &json!({ "name": name, "value": value, "if_absent": true }));
         request.query.insert("stack".to_owned(), stack.to_owned());
-        let response = mesos_driver::internal::call_master(node, request, secs(10)).await;
+        let response = mesos_driver::call_master(node, request, secs(10)).await;
         let response = response.map_err(|error| failed(502, format!("{error}; try again")))?;
         if !response.is_success() {
             return Err(failed(409, String::from_utf8_lossy(&response.body).into_owned()));

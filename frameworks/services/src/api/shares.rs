@@ -1,7 +1,6 @@
 //! Keeps one team from using up the scheduler's stacks or stored state.
 
-use mesos_driver::internal::Capacity;
-use mesos_framework::internal::ReplicasInternal;
+use mesos_driver::access::Capacity;
 use mesos_framework::prelude::*;
 
 use crate::{Services, deployment::Deployment, storage};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use mesos_driver::{
     access::{Caller, Workload},
     json,

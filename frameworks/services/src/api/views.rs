@@ -2,11 +2,7 @@
 
 use std::time::Duration;
 
-use mesos_framework::{
-    internal::{ReplicaInternal, ReplicasInternal},
-    prelude::*,
-    replicas::Replica,
-};
+use mesos_framework::{prelude::*, replicas::Replica};
 use wildmatch::WildMatch;
 
 use super::{secrets, visible};

@@ -1,12 +1,7 @@
 //! Lists, adopts and destroys volumes.
 
 use mesos_driver::access::Workload;
-use mesos_framework::{
-    internal::{ReplicasInternal, ReservedInternal, StepInternal},
-    prelude::*,
-    replicas::Replicas,
-    volumes::Unknown,
-};
+use mesos_framework::{prelude::*, replicas::Replicas, volumes::Unknown};
 use serde_json::{Value, json};
 
 use super::{

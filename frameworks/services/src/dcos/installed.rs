@@ -2,7 +2,7 @@
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use libprocess::{Node, http::Request};
-use mesos_driver::internal::peer::Peer;
+use mesos_driver::leader::peer::Peer;
 use mesos_framework::prelude::*;
 use serde::Deserialize;
 use serde_json::{Value, json};

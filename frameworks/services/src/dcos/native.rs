@@ -1,7 +1,7 @@
 //! Presents the catalogue's own packages in the Universe format, and installs them as stacks.
 
 use base64::{Engine, prelude::BASE64_STANDARD};
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use mesos_framework::prelude::*;
 use serde_json::{Map, Value, json};
 

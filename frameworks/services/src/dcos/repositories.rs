@@ -75,7 +75,7 @@ fn download(url: &str) -> io::Result<String> {
     if bytes.len() as u64 > MAX_DOWNLOAD_BYTES {
         return Err(io::Error::other("it is larger than 4 MiB; serve a file with only the packages that you need"));
     }
-    mesos_driver::internal::json_text(&bytes).map_err(io::Error::other)
+    mesos_driver::json::text(&bytes).map_err(io::Error::other)
 }
 
 pub(super) fn delete(services: &mut Services, call: &Call<'_>, step: &mut Step) -> Result<Value, ApiError> {

@@ -11,11 +11,10 @@
 use std::{sync::Arc, time::Duration};
 
 use mesos_framework::{
-    fetch::{Fetch, Fetched},
-    internal::{ReservedInternal, Service as Server, StepInternal, inventory::Ticket},
+    fetch::{Fetch, Fetched, Service as Server},
     prelude::*,
     replicas::Replicas,
-    volumes::Unknown,
+    volumes::{Unknown, inventory::Ticket},
 };
 use serde_json::json;
 

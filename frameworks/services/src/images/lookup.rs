@@ -3,9 +3,9 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use futures_util::future::join_all;
-use libprocess::{Node, http::Request, internal::collections::Collect};
-use mesos_framework::{internal::capacity, offers::Demand, prelude::*, replicas::Replica};
-use mesos_protocol::internal::images::{ImageDigest, Resolution};
+use libprocess::{Node, collections::Collect, http::Request};
+use mesos_framework::{capacity, offers::Demand, prelude::*, replicas::Replica};
+use mesos_protocol::images::{ImageDigest, Resolution};
 
 use super::Pin;
 use crate::{

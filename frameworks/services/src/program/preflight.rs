@@ -1,15 +1,9 @@
 //! Asks some agents whether they can get a revision's programs, before anything is created.
 
 use futures_util::future::join_all;
-use libprocess::{Node, http::Request, internal::collections::Collect};
-use mesos_driver::internal::LocationInternal;
-use mesos_fetcher::internal::programs::{Query, Verdict};
-use mesos_framework::{
-    http::Answer,
-    internal::{DemandInternal, capacity},
-    offers::Demand,
-    prelude::*,
-};
+use libprocess::{Node, collections::Collect, http::Request};
+use mesos_fetcher::programs::{Query, Verdict};
+use mesos_framework::{capacity, http::Answer, offers::Demand, prelude::*};
 use serde_json::json;
 
 use crate::{

@@ -1,6 +1,6 @@
 //! The probe of `autoscale.actor`, and the load that its samples stand for.
 
-use mesos_protocol::internal::task_nodes::load::{REPLY_FILE, REQUEST_FILE, Sample};
+use mesos_protocol::messages::task_nodes::load::{REPLY_FILE, REQUEST_FILE, Sample};
 
 use crate::stack::Autoscale;
 

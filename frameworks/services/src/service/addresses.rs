@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use libprocess::internal::collections::Collect;
-use mesos_framework::internal::inventory::ActiveTask;
+use libprocess::collections::Collect;
+use mesos_framework::volumes::inventory::ActiveTask;
 use mesos_protocol::values::Labels;
 use serde::{Deserialize, Serialize};
 use serde_json::json;

@@ -8,7 +8,7 @@
 //! | Restore of keyed actors, while their program runs on some instance | Describe, Verify, Check, Stop, Load, Switch |
 //!
 //! Stop replaces each task with an *idle* one, which holds the volume but does not run the program. The other stages are
-//! [transfers](mesos_executors::internal::backups) or scripts that the instances' executors run. Load puts the new data
+//! [transfers](mesos_executors::backups) or scripts that the instances' executors run. Load puts the new data
 //! beside the old, so only Switch changes what the program will see.
 
 mod losses;
@@ -19,9 +19,8 @@ mod scripts;
 
 use std::{collections::BTreeSet, time::Duration};
 
-use libprocess::internal::collections::Collect;
-use mesos_executors::internal::{backups::Manifest, requests::Reply};
-use mesos_framework::internal::ReplicasInternal;
+use libprocess::collections::Collect;
+use mesos_executors::{backups::Manifest, command::requests::Reply};
 use mesos_framework::prelude::*;
 use serde::{Deserialize, Serialize};
 

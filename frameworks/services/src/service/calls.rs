@@ -4,12 +4,12 @@ mod purpose;
 
 use std::{collections::BTreeMap, time::Duration};
 
-use mesos_executors::internal::requests::{Reply, Request};
+use mesos_executors::command::requests::{Reply, Request};
 use mesos_framework::{
     prelude::*,
     replicas::{Run, VOLUME_PATH},
 };
-use mesos_protocol::internal::task_nodes::{keyed, load::Sample};
+use mesos_protocol::messages::task_nodes::{keyed, load::Sample};
 
 pub(crate) use self::purpose::Purpose;
 use super::{

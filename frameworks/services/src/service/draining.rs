@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mesos_framework::{internal::StepInternal, prelude::*};
+use mesos_framework::prelude::*;
 
 use super::Service;
 

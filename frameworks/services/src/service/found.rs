@@ -8,11 +8,11 @@
 //! | In the restored state | Continues, and is updated if that is not the current version | The same |
 //! | Newer than the backup | Is replaced as in an update | Continues until the next `up`, `rollback` or `restart` |
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use mesos_framework::{
-    internal::{ActiveTasks, Found, ReplicasInternal, inventory::ActiveTask},
     prelude::*,
-    replicas::{Replica, Run},
+    replicas::{ActiveTasks, Found, Replica, Run},
+    volumes::inventory::ActiveTask,
 };
 
 use super::{Service, addresses::Addresses, backups::IDLE, launch::Configuration, members::Surroundings, render};

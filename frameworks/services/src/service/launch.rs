@@ -7,16 +7,16 @@ use std::{
 };
 
 use mesos_driver::access::SecretName;
-use mesos_executors::internal::{kill_mode, moves::INCOMPLETE_FILE, requests};
+use mesos_executors::{command::requests, kill_mode, moves::INCOMPLETE_FILE};
 use mesos_framework::{
     prelude::*,
     replicas::{Site, VOLUME_PATH},
 };
-use mesos_protocol::internal::schedulers;
+use mesos_protocol::messages::schedulers;
 use mesos_protocol::{
     checks::{CheckInfo, CheckProbe, HealthCheck, HealthProbe, IpProtocol},
     container::{ContainerInfo, ContainerKind, DiscoveryInfo, DiscoveryPort, Visibility},
-    internal::labels::{COOPERATIVE, TaskLabel},
+    labels::{COOPERATIVE, TaskLabel},
     task::Uri,
     values::Labels,
 };

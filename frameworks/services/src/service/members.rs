@@ -2,9 +2,9 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use mesos_framework::replicas::{Replicas, Site};
-use mesos_protocol::internal::task_nodes::keyed;
+use mesos_protocol::messages::task_nodes::keyed;
 use minijinja::{Value, value::Serde};
 use serde::Serialize;
 use serde_json::json;

@@ -1,6 +1,6 @@
 //! Moves an instance with its volume to another agent. The move is stored, so a new leader continues it.
 //!
-//! A [stand-in](mesos_framework::internal::Principal) reserves the new volume, and runs an idle task on it: the *receiver*.
+//! A [stand-in](mesos_framework::replicas::Principal) reserves the new volume, and runs an idle task on it: the *receiver*.
 //!
 //! | Stage | The instance | What happens |
 //! |---|---|---|
@@ -17,11 +17,10 @@ mod requests;
 use std::time::Duration;
 
 use mesos_driver::placement::Constraint;
-use mesos_executors::internal::moves::Endpoint;
+use mesos_executors::moves::Endpoint;
 use mesos_framework::{
-    internal::{Dismissal, ReplicaInternal, ReplicasInternal, StepInternal},
     prelude::*,
-    replicas::{Home, Replicas, Run, Target},
+    replicas::{Dismissal, Home, Replicas, Run, Target},
     workloads::ATTENTION_PERIOD,
 };
 use mesos_protocol::units::display_duration;

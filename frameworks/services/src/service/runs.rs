@@ -11,8 +11,8 @@ mod jobs;
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
 use mesos_driver::placement::Needs;
-use mesos_framework::{internal::StepInternal, prelude::*, replicas::Site};
-use mesos_protocol::{internal::labels::TaskLabel, status::Reason, units::display_duration};
+use mesos_framework::{prelude::*, replicas::Site};
+use mesos_protocol::{labels::TaskLabel, status::Reason, units::display_duration};
 use serde::{Deserialize, Serialize};
 
 use self::jobs::JobState;

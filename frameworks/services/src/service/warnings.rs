@@ -1,9 +1,7 @@
 //! What an operator should attend to, although the service may be ready.
 
-use mesos_framework::internal::ReplicaInternal;
-use mesos_framework::internal::ReplicasInternal;
 use mesos_framework::prelude::Step;
-use mesos_protocol::internal::task_nodes::keyed::Needs;
+use mesos_protocol::messages::task_nodes::keyed::Needs;
 
 use super::Service;
 use crate::stack::{self, Param};

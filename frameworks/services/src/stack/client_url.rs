@@ -2,8 +2,8 @@
 
 use mesos_driver::access::SecretName;
 use mesos_protocol::{
+    SecretUrl,
     container::Secret,
-    internal::SecretUrl,
     roles::Role,
     task::{Variable, VariableValue},
 };

@@ -1,8 +1,8 @@
 //! Expands `keyed: true` into the file, check and hooks that control a node of `mesos_keyed`.
 
 use mesos_framework::replicas::VOLUME_PATH;
-pub(crate) use mesos_protocol::internal::task_nodes::keyed::MAX_INSTANCES;
-use mesos_protocol::internal::task_nodes::keyed::{
+pub(crate) use mesos_protocol::messages::task_nodes::keyed::MAX_INSTANCES;
+use mesos_protocol::messages::task_nodes::keyed::{
     self, BACKUP_DATA, BACKUP_REQUEST_FILE, BACKUP_RESULT, CHECK_REQUEST_FILE, SETTINGS_FILE,
 };
 

@@ -44,7 +44,7 @@ fn describe(error: &Error, source: &str) -> String {
 /// `; did you mean "NAME"?` with the nearest of `known`, or else their list.
 pub(crate) fn suggestion<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> String {
     let known: Vec<&str> = known.into_iter().filter(|known| !known.starts_with('$')).collect();
-    match mesos_driver::internal::nearest(name, &known) {
+    match mesos_driver::json::nearest(name, &known) {
         Some(nearest) => format!("; did you mean {nearest:?}?"),
         None if known.is_empty() => String::new(),
         None => format!("; use one of {:.600}", known.join(", ")),

@@ -1,7 +1,7 @@
 //! Fills in the members of a service that depend only on the options.
 
-use mesos_executors::internal::backups::SECRET_VARIABLE;
-use mesos_protocol::internal::task_nodes::READY_FILE;
+use mesos_executors::backups::SECRET_VARIABLE;
+use mesos_protocol::messages::task_nodes::READY_FILE;
 use minijinja::Value;
 
 use super::{Param, Security, Service, values::Scalar};

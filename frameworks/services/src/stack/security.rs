@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

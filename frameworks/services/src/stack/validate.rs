@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use mesos_driver::{access::SecretName, internal::ConstraintInternal, placement::Constraint};
+use mesos_driver::{access::SecretName, placement::Constraint};
 use mesos_protocol::roles::Role;
 
 use super::{Autoscale, Check, Instances, Program, Service, Time, suggestion};
@@ -170,7 +170,7 @@ impl Service {
                 format!("secrets: the stack's role {role} may not use {name}; put the secret below {role}/")
             })?;
         }
-        let reserved = self.labels.keys().find(|key| key.starts_with(mesos_protocol::internal::labels::PREFIX));
+        let reserved = self.labels.keys().find(|key| key.starts_with(mesos_protocol::labels::PREFIX));
         reserved.map_or(Ok(()), |key| Err(format!("labels: {key:.60} is reserved, as are all that start with mesos.")))
     }
 

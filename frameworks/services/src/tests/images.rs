@@ -2,7 +2,7 @@
 
 use mesos_protocol::{
     container::{Image, ImageSource},
-    internal::labels::StatusLabel,
+    labels::StatusLabel,
     status::Source,
     task::TaskInfo,
 };

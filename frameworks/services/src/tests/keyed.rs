@@ -1,8 +1,8 @@
 //! Services with `keyed: true`. `tests/systems/keyed` runs one.
 
-use mesos_executors::internal::{
+use mesos_executors::{
     backups::{Action, Manifest},
-    requests::{Reply, Request},
+    command::requests::{Reply, Request},
 };
 use mesos_protocol::{
     checks::CheckStatus,
@@ -111,7 +111,7 @@ fn settings_count_unplaced_instances_and_need_no_restart() {
 
 #[test]
 fn format_1_of_the_needs_is_unchanged() {
-    use mesos_protocol::internal::task_nodes::keyed::Needs;
+    use mesos_protocol::messages::task_nodes::keyed::Needs;
     let needs = Needs { mem: vec![208, 208, 208, 178], volume: vec![75, 75, 75, 57] };
     let fixture = include_str!("../../../../tests/fixtures/keyed-needs-1.json");
     assert_eq!(serde_json::from_str::<Needs>(fixture).unwrap(), needs);

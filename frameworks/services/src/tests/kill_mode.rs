@@ -1,7 +1,7 @@
 //! The defaults of `kill_mode` and `mem`. `tests/processes` has their effects.
 
-use mesos_executors::internal::kill_mode;
-use mesos_protocol::{internal::labels::TaskLabel, task::TaskInfo};
+use mesos_executors::kill_mode;
+use mesos_protocol::{labels::TaskLabel, task::TaskInfo};
 
 use super::*;
 use crate::revision::Identity;

@@ -1,6 +1,6 @@
 //! What the stored state keeps about outages, rollbacks and dependencies, and what becomes of the state of release 0.5.0.
 
-use mesos_framework::internal::inventory::ActiveTask;
+use mesos_framework::volumes::inventory::ActiveTask;
 use mesos_protocol::{
     ids::{AgentId, FrameworkId, OfferId},
     offer::Offer,

@@ -3,7 +3,7 @@
 
 use std::{fs, path::Path};
 
-use mesos_protocol::internal::uploads::Content;
+use mesos_protocol::uploads::Content;
 
 use super::*;
 

@@ -1,6 +1,6 @@
 //! Revisions with uploaded files.
 
-use mesos_protocol::internal::uploads::{Content, Files, REFERENCES_PREFIX};
+use mesos_protocol::uploads::{Content, Files, REFERENCES_PREFIX};
 
 use super::*;
 use crate::revision::Record;

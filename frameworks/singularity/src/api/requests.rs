@@ -1,7 +1,6 @@
 //! `/requests` and `/deploys`.
 
-use mesos_driver::internal::ApproverInternal;
-use mesos_framework::{internal::ReplicasInternal, prelude::*, table};
+use mesos_framework::{prelude::*, table};
 use serde_json::{Value, json};
 
 use super::{Reply, by, find, find_to_change, number, unsupported, visible};

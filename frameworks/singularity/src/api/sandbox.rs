@@ -69,10 +69,7 @@ pub(super) fn download(
         }
         Answer::Now(response)
     };
-    Ok(Answer::later(
-        move |node| mesos_framework::internal::sandbox_stream(node, target.agent, target.request("download")),
-        respond,
-    ))
+    Ok(Answer::later(move |node| mesos_framework::sandbox::stream(node, target.agent, target.request("download")), respond))
 }
 
 pub(super) fn answer(
@@ -99,7 +96,7 @@ pub(super) fn answer(
             .map(|body| if is_read { chunk(&body, call.query("grep")) } else { listing(&body, &root, &relative, &host) });
         Answer::Now(view.map_or_else(refusal, |view| Response::json(&view)))
     };
-    Ok(Answer::later(move |node| mesos_framework::internal::sandbox_json(node, agent, request), respond))
+    Ok(Answer::later(move |node| mesos_framework::sandbox::json(node, agent, request), respond))
 }
 
 /// `grep` is literal text.

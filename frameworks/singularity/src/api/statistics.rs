@@ -28,7 +28,7 @@ pub(super) fn answer(
     let respond = |result: Result<Value, ApiError>, _: &mut Singularity, _: &Call<'_>, _: &mut Step| {
         Answer::Now(result.and_then(|containers| view(&containers)).unwrap_or_else(refusal))
     };
-    Ok(Answer::later(move |node| mesos_framework::internal::sandbox_json(node, agent, request), respond))
+    Ok(Answer::later(move |node| mesos_framework::sandbox::json(node, agent, request), respond))
 }
 
 fn view(containers: &Value) -> Result<Response, ApiError> {

@@ -1,6 +1,6 @@
 //! `/tasks`: the active and the pending tasks.
 
-use mesos_framework::{internal::StepInternal, prelude::*, replicas::group_of};
+use mesos_framework::{prelude::*, replicas::group_of};
 use serde_json::{Value, json};
 
 use super::{Reply, by, find, find_to_change, unsupported, visible};

@@ -1,6 +1,5 @@
 //! What users do to a request. Some actions expire, and are then undone.
 
-use mesos_framework::internal::StepInternal;
 use mesos_framework::prelude::*;
 use serde::{Deserialize, Serialize};
 

@@ -5,10 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use mesos_framework::{
     fetch::{Fetch, Fetched},
-    internal::StepInternal,
     prelude::*,
 };
 use serde::{Deserialize, Serialize};

@@ -3,12 +3,11 @@
 use std::{collections::BTreeMap, mem::replace};
 
 use mesos_framework::{
-    internal::DemandInternal,
     prelude::*,
     replicas::{Replicas, Site, index_of},
     sandbox,
 };
-use mesos_protocol::internal::labels::TaskLabel;
+use mesos_protocol::labels::TaskLabel;
 
 use super::{
     Entry, PendingRun, Shared, TaskRecord,

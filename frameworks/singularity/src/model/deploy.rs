@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use mesos_framework::prelude::*;
-use mesos_protocol::{internal::labels::group, task::Uri, values::Labels};
+use mesos_protocol::{labels::group, task::Uri, values::Labels};
 use serde_json::Value;
 
 use super::{ContainerInfo, Millis, Request, RunNow, check_duration, check_id, ensure};

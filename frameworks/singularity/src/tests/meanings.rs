@@ -2,7 +2,6 @@
 
 use libprocess::http::Request;
 use mesos_driver::access::Approver;
-use mesos_driver::internal::ApproverInternal;
 use mesos_protocol::{container::VolumeMode, task::VariableValue};
 
 use super::*;

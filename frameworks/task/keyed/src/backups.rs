@@ -7,7 +7,7 @@ use std::{
 
 use libprocess::{Exit, Node};
 use libprocess_keyed::Site;
-use mesos_protocol::internal::task_nodes::keyed::{BACKUP_DATA, BACKUP_REQUEST_FILE, BACKUP_RESULT, CHECK_REQUEST_FILE};
+use mesos_protocol::messages::task_nodes::keyed::{BACKUP_DATA, BACKUP_REQUEST_FILE, BACKUP_RESULT, CHECK_REQUEST_FILE};
 
 use crate::control::POLL_INTERVAL;
 

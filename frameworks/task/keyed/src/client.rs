@@ -4,7 +4,7 @@ use std::fmt::Debug;
 
 use libprocess::Wire;
 use libprocess_keyed::{KeyedName, Keys};
-use mesos_protocol::internal::task_nodes::split_name;
+use mesos_protocol::messages::task_nodes::split_name;
 use mesos_task::{Client, Error};
 
 /// The keys of the type `name` in `stack`, which is `STACK` or `STACK.SERVICE`.

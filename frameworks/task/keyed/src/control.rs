@@ -10,8 +10,8 @@ use std::{
 };
 
 use libprocess::prelude::*;
-use libprocess_keyed::{Site, internal::SiteInternal};
-use mesos_protocol::internal::task_nodes::keyed::{
+use libprocess_keyed::Site;
+use mesos_protocol::messages::task_nodes::keyed::{
     LEFT_FILE, MAX_INSTANCES, NEEDS_FILE, Needs, OUTDATED_FILE, READY_FILE, SETTINGS_FILE, Settings, WAITING_FILE,
 };
 

@@ -15,7 +15,7 @@ use std::{
 };
 
 use libc::c_int;
-use libprocess::internal::hosted;
+use libprocess::hosted;
 
 /// It has the actor's name as UTF-8, or nothing.
 const FILE: &str = "last-crash-1";

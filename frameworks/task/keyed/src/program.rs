@@ -3,11 +3,8 @@
 use std::{env, path::PathBuf, process::ExitCode};
 
 use libprocess::prelude::*;
-use libprocess_keyed::{
-    Site, SiteConfig,
-    internal::{SiteConfigInternal, SiteInternal},
-};
-use mesos_protocol::internal::task_nodes::keyed::{DIRECTORY, SETTINGS_FILE};
+use libprocess_keyed::{Site, SiteConfig};
+use mesos_protocol::messages::task_nodes::keyed::{DIRECTORY, SETTINGS_FILE};
 
 use crate::{
     backups,
@@ -63,7 +60,7 @@ pub fn return_large_blocks() {
 /// Only a restart frees the thread. A graceful shutdown would wait for it.
 fn exit_blocked(actor: &str) -> ! {
     tracing::error!("exiting, because {actor:?} blocks a thread");
-    libprocess::internal::subscriber::flush();
+    libprocess::logging::subscriber::flush();
     std::process::exit(1)
 }
 

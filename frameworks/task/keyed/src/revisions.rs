@@ -8,7 +8,7 @@ use std::{
 };
 
 use libprocess::{os::files::Disk, prelude::*};
-use libprocess_keyed::internal::{DELETED, DataVersions, ITEMS, PARTITIONS};
+use libprocess_keyed::data_versions::{DELETED, DataVersions, ITEMS, PARTITIONS};
 
 const FILE: &str = "revisions-1.json";
 /// More than the scheduler keeps.

@@ -9,7 +9,7 @@ use std::{
 };
 
 use libprocess::{prelude::*, testing::Sim};
-use libprocess_keyed::{KeyedName, Keys, Site, SiteConfig, internal::SiteInternal};
+use libprocess_keyed::{KeyedName, Keys, Site, SiteConfig};
 pub use mesos_task::testing::stop;
 
 const DIRECTORY: &str = "/keyed";

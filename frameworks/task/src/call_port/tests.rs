@@ -6,11 +6,10 @@ use std::{
 use futures_util::{FutureExt, future::join_all};
 use libprocess::{
     Subject,
-    http::{Response, pipe},
-    internal::calls::user_tokens::ParentKey,
+    http::{Response, calls::user_tokens::ParentKey, pipe},
     testing::{Sim, seeds, simulate},
 };
-use mesos_protocol::internal::task_nodes::{self, VerificationKey};
+use mesos_protocol::messages::task_nodes::{self, VerificationKey};
 use parking_lot::Mutex;
 
 use super::*;

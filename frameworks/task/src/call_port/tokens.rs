@@ -13,14 +13,16 @@ use std::{
 
 use libprocess::{
     Clock,
-    http::BoxedFuture,
-    internal::calls::{
-        Revocable,
-        user_tokens::{self, Claims, ParentKey, TokenError},
+    http::{
+        BoxedFuture,
+        calls::{
+            Revocable,
+            user_tokens::{self, Claims, ParentKey, TokenError},
+        },
     },
     prelude::*,
 };
-use mesos_protocol::internal::task_nodes::{Refusal, Request, Response, Token};
+use mesos_protocol::messages::task_nodes::{Refusal, Request, Response, Token};
 use parking_lot::Mutex;
 
 /// A revoked token works for this much longer.

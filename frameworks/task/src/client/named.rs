@@ -2,13 +2,9 @@
 
 use std::{fmt::Debug, marker::PhantomData, net::SocketAddr, sync::Arc, time::Duration};
 
-use libprocess::{
-    ConnectError, Name,
-    internal::{NodeInternal, collections::LookupMap},
-    prelude::*,
-};
+use libprocess::{ConnectError, Name, collections::LookupMap, prelude::*};
 use mesos_node::until;
-use mesos_protocol::internal::task_nodes::Refusal;
+use mesos_protocol::messages::task_nodes::Refusal;
 use parking_lot::Mutex;
 
 use super::{CACHE_TIME, Client, Error, RETRY_DELAY};

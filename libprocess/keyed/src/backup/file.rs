@@ -13,7 +13,7 @@ use libprocess::{
     os::files::{Appender, Disk},
     prelude::*,
 };
-use libprocess_raft::internal::table::Rows;
+use libprocess_raft::table::Rows;
 use serde_bytes::ByteBuf;
 
 use super::{holders::Holders, outboxes::Arrived};

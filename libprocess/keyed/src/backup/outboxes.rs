@@ -6,7 +6,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use libprocess::prelude::*;
-use libprocess_raft::internal::table::{RowChange, Rows};
+use libprocess_raft::table::{RowChange, Rows};
 use serde_bytes::ByteBuf;
 
 use crate::{

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, net::SocketAddr};
 
 use libprocess::prelude::*;
-use libprocess_raft::internal::table::Rows;
+use libprocess_raft::table::Rows;
 use serde_bytes::ByteBuf;
 
 use super::Record;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
 use libprocess::prelude::*;
-use libprocess_raft::internal::table::row_size;
+use libprocess_raft::table::row_size;
 
 use super::{
     BackupError, PULL_TIMEOUT, Record,

@@ -11,7 +11,7 @@ use std::{
 };
 
 use libprocess::{codec, os::files::Disk};
-use libprocess_raft::internal::table::{RowChange, Rows, ScanLimit, SeedTable, key_after, row_size};
+use libprocess_raft::table::{RowChange, Rows, ScanLimit, SeedTable, key_after, row_size};
 use serde_bytes::ByteBuf;
 
 use super::{

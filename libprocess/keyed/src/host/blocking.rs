@@ -7,10 +7,7 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use libprocess::{
-    internal::{
-        NodeInternal,
-        conditions::{Condition, Kind},
-    },
+    conditions::{Condition, Kind},
     prelude::*,
 };
 

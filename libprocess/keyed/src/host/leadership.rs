@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use libprocess::prelude::*;
 use libprocess_raft::Error;
-use libprocess_raft::internal::{ReplicaInternal, table::Pool};
+use libprocess_raft::table::Pool;
 
 use super::{
     Host, Message,

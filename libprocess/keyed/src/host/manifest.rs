@@ -7,7 +7,10 @@ use std::{
     sync::Arc,
 };
 
-use libprocess::{internal::checked_json, os::files::Disk, prelude::*};
+use libprocess::{
+    os::{checked_json, files::Disk},
+    prelude::*,
+};
 
 use super::{Host, Overview};
 use crate::{

@@ -7,10 +7,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess::{
-    internal::{NodeInternal, collections::Collect},
-    prelude::*,
-};
+use libprocess::{collections::Collect, prelude::*};
 use parking_lot::Mutex;
 
 use super::{Host, Message};

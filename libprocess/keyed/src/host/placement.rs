@@ -6,7 +6,7 @@
 
 use std::{collections::BTreeSet, net::IpAddr};
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 
 use super::peers::{Peer, Peers};
 use crate::{

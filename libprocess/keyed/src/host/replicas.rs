@@ -9,10 +9,7 @@ use std::{
 use futures_util::future::{AbortHandle, abortable, join_all};
 use libprocess::prelude::*;
 use libprocess_raft::Replica;
-use libprocess_raft::internal::{
-    ConfigInternal,
-    table::{Space, TableConfig},
-};
+use libprocess_raft::table::{Space, TableConfig};
 use parking_lot::Mutex;
 
 use super::{

@@ -3,10 +3,7 @@
 use std::time::Duration;
 
 use libprocess::{
-    internal::{
-        NodeInternal,
-        conditions::{Condition, Kind},
-    },
+    conditions::{Condition, Kind},
     prelude::*,
 };
 

@@ -7,7 +7,7 @@ use std::{
 };
 
 use libprocess::{
-    internal::hosted::{Hosted, with_span},
+    hosted::{Hosted, with_span},
     prelude::*,
     wire::Term,
 };

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess_raft::internal::table::Charge;
+use libprocess_raft::table::Charge;
 
 use super::{Owner, PendingWrite};
 use crate::{

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use libprocess_raft::{
     Error,
-    internal::table::{RowChange, Rows, Table, row_size},
+    table::{RowChange, Rows, Table, row_size},
 };
 
 use super::{Tenure, mail::is_tracked, streams::Wakeups};

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use hashlink::LinkedHashMap;
 use libprocess::prelude::*;
-use libprocess_raft::internal::table::Charge;
+use libprocess_raft::table::Charge;
 
 use super::{Message, Owner, Request};
 

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use libprocess::prelude::*;
-use libprocess_raft::internal::table::ScanLimit;
+use libprocess_raft::table::ScanLimit;
 use serde_json::{Value, json};
 
 use super::{Message, Owner, Tenure, control::ControlError, inbox::QueueView, queue::PAGE};

@@ -3,10 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use libprocess::prelude::*;
-use libprocess_raft::internal::{
-    ReplicaInternal,
-    table::{ScanLimit, key_after},
-};
+use libprocess_raft::table::{ScanLimit, key_after};
 
 use super::{Message, PendingWrite, Tenure, control::ControlError};
 use crate::{

@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use libprocess::{internal::NodeInternal, prelude::*};
-use libprocess_raft::internal::table::{ScanLimit, key_after};
+use libprocess::prelude::*;
+use libprocess_raft::table::{ScanLimit, key_after};
 
 use super::{Message, Owner, Tenure};
 use crate::{

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use libprocess::prelude::*;
-use libprocess_raft::internal::table::{Batch, Export, RowChange};
+use libprocess_raft::table::{Batch, Export, RowChange};
 
 use super::{Message, Owner};
 use crate::{

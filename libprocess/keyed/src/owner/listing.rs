@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream};
 use libprocess::prelude::*;
-use libprocess_raft::internal::table::{ScanLimit, key_after};
+use libprocess_raft::table::{ScanLimit, key_after};
 
 use super::{Owner, Tenure, control::ControlError};
 use crate::{

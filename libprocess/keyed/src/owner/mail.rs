@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use libprocess::{Sender, prelude::*};
-use libprocess_raft::internal::table::{RowChange, Rows, ScanLimit, key_after};
+use libprocess_raft::table::{RowChange, Rows, ScanLimit, key_after};
 
 use super::{
     Message, Origin, Owner, Tenure,

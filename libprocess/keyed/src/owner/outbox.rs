@@ -13,7 +13,7 @@ use std::{
 };
 
 use libprocess::prelude::*;
-use libprocess_raft::internal::table::ScanLimit;
+use libprocess_raft::table::ScanLimit;
 
 pub(super) use self::lanes::{Addressed, LaneId};
 use self::lanes::{Entry, Lane, Lanes, UNROUTED};

@@ -5,7 +5,7 @@
 
 use std::{collections::VecDeque, ops::Range, time::Duration};
 
-use libprocess_raft::internal::table::ScanLimit;
+use libprocess_raft::table::ScanLimit;
 
 use crate::{
     errors::Damage,

@@ -12,7 +12,7 @@ use futures_util::{
     FutureExt,
     future::{AbortHandle, abortable},
 };
-use libprocess::{WireType, prelude::*, wire::internal::WireTypeInternal};
+use libprocess::{WireType, prelude::*};
 use serde_bytes::ByteBuf;
 
 use super::{Activation, Message, Owner, Request, Tenure};

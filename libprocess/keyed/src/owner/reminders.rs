@@ -12,10 +12,10 @@ use std::{
 };
 
 use libprocess::{
-    internal::hosted::{Hosted, with_span},
+    hosted::{Hosted, with_span},
     prelude::*,
 };
-use libprocess_raft::internal::table::ScanLimit;
+use libprocess_raft::table::ScanLimit;
 
 use super::{Message, Owner, PendingWrite, activations::Ending};
 use crate::{

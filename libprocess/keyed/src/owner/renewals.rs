@@ -4,8 +4,6 @@
 
 use std::time::Duration;
 
-use libprocess_raft::internal::ReplicaInternal;
-
 use super::Owner;
 
 /// Renewals are late once the lease is shorter than usual by this part of its length. Heartbeats alone cause an eighth.

@@ -5,14 +5,11 @@
 use std::{collections::VecDeque, net::SocketAddr, sync::Arc, time::Duration};
 
 use libprocess::{
-    internal::{NodeInternal, hosted::Pause},
+    hosted::Pause,
     prelude::*,
-    wire::{
-        self,
-        internal::{EncodedReply, reply_until},
-    },
+    wire::{self, EncodedReply, Reply::pair_until as reply_until},
 };
-use libprocess_raft::internal::table::Charge;
+use libprocess_raft::table::Charge;
 use serde_bytes::ByteBuf;
 
 use super::{Message, Owner};

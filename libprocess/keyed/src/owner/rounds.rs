@@ -11,7 +11,7 @@ use std::{
 };
 
 use libprocess::{WireType, prelude::*};
-use libprocess_raft::{Error, internal::ReplicaInternal};
+use libprocess_raft::Error;
 
 use super::{
     Answer, Message, Owner,

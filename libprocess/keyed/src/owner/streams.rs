@@ -8,8 +8,8 @@ mod sweeper;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use libprocess::{internal::collections::LookupMap, prelude::*};
-use libprocess_raft::internal::table::Rows;
+use libprocess::{collections::LookupMap, prelude::*};
+use libprocess_raft::table::Rows;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use tokio::sync::Notify;

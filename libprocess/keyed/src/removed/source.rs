@@ -3,9 +3,7 @@
 use std::{io, path::Path};
 
 use libprocess::prelude::*;
-use libprocess_raft::internal::table::{
-    Budget, RecoveredTable, RowChange, ScanLimit, TableConfig, key_after, recover_table,
-};
+use libprocess_raft::table::{Budget, RecoveredTable, RowChange, ScanLimit, TableConfig, key_after, recover_table};
 
 use super::{Kept, Opened};
 use crate::{

@@ -5,11 +5,7 @@
 
 use std::{collections::BTreeMap, iter, net::SocketAddr, sync::Arc, time::Duration};
 
-use libprocess::wire::internal::WireTypeInternal;
-use libprocess::{
-    internal::{NodeInternal, collections::LookupMap},
-    prelude::*,
-};
+use libprocess::{collections::LookupMap, prelude::*};
 
 use super::{Args, Message, RETRY_INTERVAL, Router};
 use crate::{

@@ -8,7 +8,7 @@ use libprocess::{
     WireType,
     prelude::{Deserialize, Serialize},
 };
-use libprocess_raft::internal::table::{RowChange, Rows, Table};
+use libprocess_raft::table::{RowChange, Rows, Table};
 
 pub(crate) use self::streams::{Import, NewItem, Progress, StreamEdit, Swept, Upkeep};
 use super::{

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use libprocess::prelude::*;
-use libprocess_raft::internal::table::{RowChange, Rows, Table};
+use libprocess_raft::table::{RowChange, Rows, Table};
 use serde_bytes::ByteBuf;
 
 use super::{

@@ -1,7 +1,7 @@
 //! The row with the events of one key. It starts with their size after the last compaction (u32). Each event is its version
 //! (u16), its length (u32) and its bytes.
 
-use libprocess::internal::hosted::Event;
+use libprocess::hosted::Event;
 use serde_bytes::ByteBuf;
 
 const EVENT_HEADER_BYTES: usize = 6;

@@ -16,7 +16,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess::{codec, internal::hosted::ParentSpan, prelude::*};
+use libprocess::{codec, hosted::ParentSpan, prelude::*};
 
 use crate::{errors::Damage, formats::Encoded, tags};
 

@@ -10,7 +10,7 @@
 use std::{ops::Range, sync::Arc};
 
 use libprocess::{codec, prelude::*};
-use libprocess_raft::internal::table::RowChange;
+use libprocess_raft::table::RowChange;
 use serde_bytes::ByteBuf;
 
 use super::{Extent, Totals, mail, stream};

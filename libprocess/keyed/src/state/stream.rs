@@ -15,7 +15,7 @@ use std::{
 };
 
 use libprocess::{codec, prelude::*};
-use libprocess_raft::internal::table::Rows;
+use libprocess_raft::table::Rows;
 
 use super::mail::{self, SEPARATOR};
 use crate::{

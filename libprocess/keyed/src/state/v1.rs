@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use libprocess::{codec, prelude::*};
-use libprocess_raft::internal::table::{RowChange, Rows};
+use libprocess_raft::table::{RowChange, Rows};
 use serde_bytes::ByteBuf;
 
 use super::{

@@ -215,7 +215,7 @@ pub(crate) type RawChange = StreamChange<Encoded>;
 impl RawChange {
     fn decode<I: Wire>(self) -> Result<StreamChange<I>, ProjectionError> {
         match self {
-            StreamChange::Appended { key, number, item } => match wire::internal::decode(item.version, &item.bytes) {
+            StreamChange::Appended { key, number, item } => match wire::WireType::decode(item.version, &item.bytes) {
                 Ok(item) => Ok(StreamChange::Appended { key, number, item }),
                 Err(cause) => Err(ProjectionError::Undecodable { key, number, cause }),
             },

@@ -10,14 +10,13 @@ use std::{
 
 use futures_util::future::{Either, select};
 use libprocess::{
-    http::{self, Request, Response, Writer},
-    internal::{
+    http::{
+        self, Request, Response, Writer,
         calls::{self, Failure},
-        within,
     },
     prelude::*,
 };
-use libprocess_raft::internal::table::{Charge, Pool};
+use libprocess_raft::table::{Charge, Pool};
 use parking_lot::Mutex;
 use tokio::sync::{SetOnce, oneshot};
 
@@ -201,7 +200,7 @@ impl Server {
             calls::drained(writer).await.ok()?;
             let read = self.read(gateway, &cursor);
             let result = loop {
-                match within(&gateway.node, HEARTBEAT_INTERVAL, read.result.wait()).await {
+                match gateway.node.within(HEARTBEAT_INTERVAL, read.result.wait()).await {
                     Some(result) => break result,
                     None => writer.write(":\n\n").await.ok()?,
                 }

@@ -6,11 +6,7 @@ use std::sync::{
 };
 
 use futures_util::future::join_all;
-use libprocess::{
-    Durable,
-    internal::{HANG_TIMEOUT, NodeInternal, conditions::Kind, within},
-    os::blocking,
-};
+use libprocess::{Durable, conditions::Kind, os::blocking, testing::HANG_TIMEOUT};
 use parking_lot::RwLock;
 
 use super::*;
@@ -79,7 +75,7 @@ async fn until(node: &Node, what: &str, check: impl AsyncFn() -> bool) {
             node.sleep(millis(50)).await;
         }
     };
-    within(node, HANG_TIMEOUT, poll).await.unwrap_or_else(|| panic!("timed out waiting for {what}"));
+    node.within(HANG_TIMEOUT, poll).await.unwrap_or_else(|| panic!("timed out waiting for {what}"));
 }
 
 #[test]

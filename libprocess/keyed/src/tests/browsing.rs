@@ -3,10 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures_util::future::join;
-use libprocess::{
-    Durable, http,
-    internal::{NodeInternal, conditions::Kind},
-};
+use libprocess::{Durable, conditions::Kind, http};
 use serde_json::{Value, json};
 
 use super::{account::Step, *};

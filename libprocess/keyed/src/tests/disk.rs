@@ -3,10 +3,7 @@
 use std::path::Path;
 
 use futures_util::future::{join, join_all, select};
-use libprocess::{
-    internal::{DiskFaultsInternal, NodeInternal, conditions::Kind},
-    testing::Verdict,
-};
+use libprocess::{conditions::Kind, testing::Verdict};
 
 use super::{
     account::{Account, Added, STORAGE_FULL},

@@ -16,9 +16,9 @@ mod stories;
 
 use std::{cell::RefCell, sync::Arc};
 
-use libprocess::internal::{
+use libprocess::{
     conditions::Kind,
-    stories::{explore, story_seeds},
+    testing::stories::{explore, story_seeds},
 };
 use parking_lot::Mutex;
 

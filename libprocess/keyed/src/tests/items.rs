@@ -7,7 +7,7 @@ mod storage;
 use std::{cell::RefCell, marker::PhantomData};
 
 use futures_util::FutureExt;
-use libprocess::{Conversions, Durable, internal::within};
+use libprocess::{Conversions, Durable};
 
 use super::{repairs::operate, *};
 use crate::{
@@ -178,7 +178,7 @@ impl Journals {
     /// The texts and the gaps that a follower gets until it has waited for 20 s.
     async fn drain(&self, follower: &mut Follower<Line>) -> String {
         let mut seen = Vec::new();
-        while let Some(followed) = within(self.program.sim.test_node(), secs(20), follower.next()).await {
+        while let Some(followed) = self.program.sim.test_node().within(secs(20), follower.next()).await {
             seen.push(match followed.unwrap() {
                 Followed::Item(item) => item.value.0,
                 Followed::Gap(gap) => format!("{gap:?}"),

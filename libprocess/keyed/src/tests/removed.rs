@@ -2,8 +2,6 @@
 
 use std::path::Path;
 
-use libprocess::internal::NodeInternal;
-
 use super::{
     account::{Account, Added, Step},
     backups::{TYPES, restore},
@@ -101,7 +99,7 @@ fn removed_type_is_backed_up_from_a_majority_and_deleted_on_all_instances() {
         }
         program.restart(1).await;
         for instance in 0..3 {
-            assert_eq!(program.site(instance).stored_versions()["loan events"], crate::internal::DELETED);
+            assert_eq!(program.site(instance).stored_versions()["loan events"], crate::data_versions::DELETED);
         }
 
         // Under its old stored name, a new type's first message would count as one that has arrived.

@@ -3,7 +3,6 @@
 use std::path::Path;
 
 use futures_util::future::join;
-use libprocess::internal::NodeInternal;
 
 use super::{
     account::{Account, Added, Step},

@@ -1,9 +1,6 @@
 //! What an operator does about a failing key: seeing its failure, retrying it, and importing its data.
 
-use libprocess::{
-    http::Request as HttpRequest,
-    internal::{NodeInternal, conditions::Kind},
-};
+use libprocess::{conditions::Kind, http::Request as HttpRequest};
 use serde_json::{Value, json};
 
 use super::{

@@ -5,7 +5,6 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use libprocess::internal::{DiskFaultsInternal, NodeInternal};
 use libprocess::testing::pin_layout;
 
 use super::*;

@@ -6,7 +6,7 @@ use std::{convert::Infallible, future::pending, io, net::SocketAddr, time::Durat
 
 use futures_util::FutureExt;
 use libprocess::{
-    internal::{NodeInternal, backoff},
+    backoff,
     time::{millis, secs},
 };
 use openraft::{errors::Fatal, raft::TransferLeaderRequest, rt::WatchReceiver};

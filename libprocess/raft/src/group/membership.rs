@@ -4,7 +4,8 @@ use std::{collections::BTreeSet, convert::Infallible, time::Duration};
 
 use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
 use libprocess::{
-    internal::{NodeInternal, backoff, conditions::Kind},
+    backoff,
+    conditions::Kind,
     membership::Seed,
     time::{millis, mins},
 };

@@ -3,8 +3,7 @@
 use std::{collections::BTreeSet, convert::Infallible, future::pending, net::SocketAddr, sync::Arc};
 
 use futures_util::future::join_all;
-use libprocess::wire::internal::WireTypeInternal;
-use libprocess::{Incarnation, internal::collections::Collect, wire::internal::layout::Layouts};
+use libprocess::{Incarnation, collections::Collect, wire::layout::Layouts};
 
 use super::Group;
 use crate::{

@@ -205,10 +205,9 @@ impl Database {
             Database(Arc::new(File { file: disk.open_random_access(&path).await?, path, redb: Mutex::default() }));
         let load = move |file: &File| {
             // redb asserts on some kinds of damage, such as a truncated file.
-            let rows =
-                libprocess::internal::without_panic_messages(|| catch_unwind(AssertUnwindSafe(|| file.read_all(formed))))
-                    .map_err(|_| Invalid::damaged("its structure is inconsistent").at(&file.path))?
-                    .map_err(|error| explain(&file.path, "open", error))?;
+            let rows = libprocess::without_panic_messages(|| catch_unwind(AssertUnwindSafe(|| file.read_all(formed))))
+                .map_err(|_| Invalid::damaged("its structure is inconsistent").at(&file.path))?
+                .map_err(|error| explain(&file.path, "open", error))?;
             if rows.is_empty() && !formed {
                 return Ok(Default::default());
             }

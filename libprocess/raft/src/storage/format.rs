@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use libprocess::{codec, wire::internal::layout::LayoutError};
+use libprocess::{codec, wire::layout::LayoutError};
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::database::HardState;
@@ -56,7 +56,7 @@ pub(super) fn damaged_file(error: &io::Error) -> Option<&Path> {
     match error.get_ref()?.downcast_ref() {
         Some(InvalidFile { path, cause: Invalid::Damaged(_) | Invalid::Missing }) => Some(path),
         Some(_) => None,
-        None => libprocess::internal::layouts::damaged_file(error),
+        None => libprocess::journal::layouts::damaged_file(error),
     }
 }
 

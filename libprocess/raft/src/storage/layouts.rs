@@ -2,12 +2,12 @@
 
 use std::{collections::BTreeSet, io};
 
-use libprocess::wire::internal::WireTypeInternal;
 use libprocess::{
     WireType,
-    internal::{collections::Collect, layouts},
+    collections::Collect,
+    journal::layouts,
     time::millis,
-    wire::internal::layout::{LayoutError, Layouts},
+    wire::layout::{LayoutError, Layouts},
 };
 
 use super::Store;

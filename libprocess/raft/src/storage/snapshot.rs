@@ -2,7 +2,7 @@
 
 use std::{io, path::PathBuf, sync::Arc};
 
-use libprocess::{internal::offload_for_store, time::millis};
+use libprocess::time::millis;
 use openraft::{SnapshotMeta, StoredMembership, type_config::alias::SnapshotMetaOf};
 use serde::{Deserialize, Serialize};
 
@@ -105,7 +105,8 @@ impl Store {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             bytes => bytes?,
         };
-        offload_for_store(&self.node, move || Image::decode(bytes, &schema))
+        self.node
+            .offload_for_store(move || Image::decode(bytes, &schema))
             .await?
             .map(Some)
             .map_err(|invalid| invalid.at(&path))
@@ -125,7 +126,7 @@ impl Store {
             self.save_layouts().await?;
             let write = || async {
                 let bytes = image.bytes.clone();
-                let bytes = offload_for_store(&self.node, move || bytes.to_vec()).await?;
+                let bytes = self.node.offload_for_store(move || bytes.to_vec()).await?;
                 directory.disk.write_atomic(&self.snapshot_path(), bytes).await
             };
             // Each attempt fills the disk for a moment, so large snapshots are retried less often.

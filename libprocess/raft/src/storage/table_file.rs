@@ -48,7 +48,7 @@ struct Origin {
 impl Origin {
     fn guard<T>(&self, verb: &str, work: impl FnOnce() -> Result<T, redb::Error>) -> io::Result<T> {
         // redb asserts on some kinds of damage.
-        let error = match libprocess::internal::without_panic_messages(|| catch_unwind(AssertUnwindSafe(work))) {
+        let error = match libprocess::without_panic_messages(|| catch_unwind(AssertUnwindSafe(work))) {
             Ok(Ok(value)) => return Ok(value),
             Ok(Err(error @ (redb::Error::PreviousIo | redb::Error::DatabaseClosed))) => {
                 return Err(file::cannot(verb, &self.path, &io::Error::other(error.to_string())));

@@ -13,7 +13,7 @@ use std::{
 };
 
 use libprocess::{
-    internal::batches,
+    journal::batches,
     os::files::{Disk, Io, RandomAccess},
 };
 

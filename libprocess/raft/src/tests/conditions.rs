@@ -1,7 +1,6 @@
 //! Unhealthy members, and members whose states differ.
 
-use libprocess::internal::NodeInternal;
-use libprocess::internal::conditions::{Condition, Kind, Monitor, TICK};
+use libprocess::conditions::{Condition, Kind, Monitor, TICK};
 
 use super::*;
 

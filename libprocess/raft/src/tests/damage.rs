@@ -1,7 +1,6 @@
 //! Damage to any file is refused or harmless, and so is a command that could not be read back.
 
 use super::*;
-use libprocess::internal::DiskFaultsInternal;
 
 const WRITES: u64 = 40;
 

@@ -7,7 +7,7 @@ use std::{
     sync::mpsc,
 };
 
-use libprocess::internal::HANG_TIMEOUT;
+use libprocess::testing::HANG_TIMEOUT;
 
 struct Process(Child);
 

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use libprocess::{internal::batches, os::blocking};
+use libprocess::{journal::batches, os::blocking};
 
 use super::*;
 

@@ -2,13 +2,10 @@
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-use libprocess::{Random, internal::NodeInternal};
+use libprocess::Random;
 
 use super::*;
-use crate::{
-    internal::ConfigInternal,
-    table::{Budget, Export, RowChange, Rows, ScanLimit, Table, TableConfig},
-};
+use crate::table::{Budget, Export, RowChange, Rows, ScanLimit, Table, TableConfig};
 
 type Model = BTreeMap<Vec<u8>, Vec<u8>>;
 
@@ -102,7 +99,7 @@ fn reads_and_copies_agree_with_a_map() {
         let budget = Budget::new(1 << 30, 1 << 20, 1 << 30);
         let table = TableConfig::new(1, budget.clone());
         let space = table.space.clone();
-        let config = ConfigInternal::table(on_disk().snapshot_every(4), table);
+        let config = Config::table(on_disk().snapshot_every(4), table);
         let mut node = sim.node(&address(0)).start().await;
         let mut model = Model::new();
         for _ in 0..3 {
@@ -151,10 +148,7 @@ async fn group_of_three(sim: &Sim, keys: &[u8]) -> (Vec<Node>, Vec<Replica<Store
 
 async fn start_member(node: &Node) -> Replica<Stored> {
     let table = TableConfig::new(1, Budget::new(1 << 20, 1 << 24, 1 << 24));
-    let config = ConfigInternal::compare_states(ConfigInternal::table(
-        of_three().election_timeout(secs(10)).snapshot_every(1000),
-        table,
-    ));
+    let config = Config::compare_states(Config::table(of_three().election_timeout(secs(10)).snapshot_every(1000), table));
     start_as(node, config).await.unwrap()
 }
 

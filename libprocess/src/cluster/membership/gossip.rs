@@ -114,7 +114,6 @@ pub(crate) enum Gossip {
 mod tests {
     use super::*;
     use crate::mutations;
-    use libprocess_wire::internal::WireTypeInternal;
 
     #[test]
     fn mutated_gossip_is_read_or_refused() {

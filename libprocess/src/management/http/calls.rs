@@ -20,12 +20,10 @@ use std::{
 };
 
 use libprocess_wire::{
-    Address, AskError, Dropped, Pid, Runtime, Subject, Term, dropping_because,
-    internal::{
-        JsonReply,
-        layout::{Interface, Method},
-        reply_until,
-    },
+    Address, AskError, Dropped, JsonReply, Pid,
+    Reply::pair_until as reply_until,
+    Runtime, Subject, Term, dropping_because,
+    layout::{Interface, Method},
 };
 use parking_lot::RwLock;
 use serde_json::Value;
@@ -183,7 +181,7 @@ fn insert(
     node: &Node,
     name: &str,
     is_keyed: bool,
-    interface: Result<Interface, libprocess_wire::internal::layout::TraceError>,
+    interface: Result<Interface, libprocess_wire::layout::TraceError>,
     deliver: Box<Deliver>,
 ) -> Result<(), Exit> {
     let refused = |cause: &str| Exit::failed(format!("{name} cannot accept JSON: {cause}"));

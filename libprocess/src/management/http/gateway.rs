@@ -47,7 +47,8 @@ pub trait Gateway: Send + Sync + 'static {
 
 impl Node {
     /// Makes this master a relay, which also forwards proxied requests to the leader.
-    pub(crate) fn set_gateway(&self, gateway: impl Gateway) {
+    #[doc(hidden)]
+    pub fn set_gateway(&self, gateway: impl Gateway) {
         *self.core.http().gateway.write() = Some(Arc::new(gateway));
         let core = Arc::downgrade(&self.core);
         let programs = move || core.upgrade().map_or(0, |core| core.http().relay.admitted()) as f64;
@@ -63,7 +64,8 @@ impl NodeCore {
 
 impl Request {
     /// Whether the caller may have no route to any node's own address.
-    pub(crate) fn is_proxied(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_proxied(&self) -> bool {
         self.headers.contains_key(PROXIED)
     }
 

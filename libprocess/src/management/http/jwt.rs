@@ -58,12 +58,14 @@ impl Jwt {
     }
 
     /// Appends the signature to a token's header and claims.
-    pub(crate) fn complete(&self, unsigned: &str) -> String {
+    #[doc(hidden)]
+    pub fn complete(&self, unsigned: &str) -> String {
         complete(&self.signer, unsigned)
     }
 
     /// Returns the token's principal, or why it is invalid. The signature is verified before any claim is read.
-    pub(crate) fn verify(&self, token: &str) -> Result<Principal, &'static str> {
+    #[doc(hidden)]
+    pub fn verify(&self, token: &str) -> Result<Principal, &'static str> {
         if token.len() > TOKEN_MAX {
             return Err("the token is too long");
         }

@@ -2,7 +2,7 @@
 
 use std::{collections::VecDeque, str::FromStr, time::Duration};
 
-use libprocess_wire::internal::units::lenient_duration;
+use libprocess_wire::units::lenient_duration;
 use parking_lot::Mutex;
 
 /// Requests that would be queued for longer are rejected.

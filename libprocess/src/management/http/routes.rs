@@ -248,7 +248,8 @@ impl Node {
     }
 
     /// Like [`admit_enrolled`](Self::admit_enrolled), for the nodes of this role that hold the cluster key.
-    pub(crate) fn admit_key_holders(&self, path: &str, role: Role) {
+    #[doc(hidden)]
+    pub fn admit_key_holders(&self, path: &str, role: Role) {
         self.core.http().key_holders.write().insert(trimmed(path).to_owned(), role);
     }
 

@@ -21,7 +21,7 @@ use super::{
     routes::{AnonymousAccess, admits},
     *,
 };
-use crate::{internal::HANG_TIMEOUT, prelude::*};
+use crate::{prelude::*, testing::HANG_TIMEOUT};
 
 /// Serves `/echo` and `/echo/deep`; answers with its own path and the rest.
 struct Echo;

@@ -58,7 +58,7 @@ impl Https {
         }
         let key = PrivateKeyDer::from_pem_slice(key.as_bytes())
             .map_err(|_| "there is no unencrypted PEM private key; `openssl pkey -in FILE` decrypts one")?;
-        let mut config = ServerConfig::builder_with_provider(Arc::new(crate::internal::crypto_provider()))
+        let mut config = ServerConfig::builder_with_provider(Arc::new(crate::keys::crypto_provider()))
             .with_safe_default_protocol_versions()
             .and_then(|builder| builder.with_no_client_auth().with_single_cert(chain, key))
             .map_err(|error| format!("the key cannot be used with the certificate: {error}"))?;
@@ -81,7 +81,8 @@ impl Https {
 
 impl Node {
     /// Serves new connections with the certificate and key of `renewed`, if the node serves HTTPS.
-    pub(crate) fn replace_https_certificate(&self, renewed: &Https) {
+    #[doc(hidden)]
+    pub fn replace_https_certificate(&self, renewed: &Https) {
         let config = renewed.config.read().clone();
         if let Some(https) = &self.core.settings().https {
             *https.config.write() = config;

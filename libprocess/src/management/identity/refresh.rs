@@ -292,8 +292,7 @@ impl Refresher {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{internal::SharedThread, management::http::Request, time::millis};
-    use libprocess_wire::internal::WireTypeInternal;
+    use crate::{SharedThread, management::http::Request, time::millis};
 
     async fn until(node: &Node, holds: impl Fn() -> bool) {
         let waiting = async {

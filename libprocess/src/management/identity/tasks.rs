@@ -107,19 +107,22 @@ impl NodeCore {
 
 impl Sender {
     /// The groups in the sender's task certificate.
-    pub(crate) fn task_claims(&self) -> Option<&TaskClaims> {
+    #[doc(hidden)]
+    pub fn task_claims(&self) -> Option<&TaskClaims> {
         self.certificate.as_ref()?.task.as_ref()
     }
 }
 
 impl Node {
     /// Decides on all connections with tasks and enrolled nodes from now on. The filter must not call the node.
-    pub(crate) fn filter_peers(&self, filter: impl Fn(Candidate<'_>) -> Result<(), String> + Send + Sync + 'static) {
+    #[doc(hidden)]
+    pub fn filter_peers(&self, filter: impl Fn(Candidate<'_>) -> Result<(), String> + Send + Sync + 'static) {
         *self.core.task_peers.filter.write() = Some(Box::new(filter));
     }
 
     /// Disconnects the peers that the filter now refuses.
-    pub(crate) fn recheck_peers(&self) {
+    #[doc(hidden)]
+    pub fn recheck_peers(&self) {
         if let Some(identity) = self.core.identity.get() {
             identity.disconnect_refused();
         }
@@ -127,12 +130,14 @@ impl Node {
 
     /// Lets the tasks that the filter accepts use ordinary ports, link to actors and forward requests. Call it before the first
     /// connection, and never on a node that starts executors.
-    pub(crate) fn trust_tasks(&self) {
+    #[doc(hidden)]
+    pub fn trust_tasks(&self) {
         self.core.task_peers.are_trusted.store(true, Ordering::Relaxed);
     }
 
     /// The public key of a node that was started with [`Builder::task`](crate::Builder::task).
-    pub(crate) fn task_key(&self) -> Option<[u8; 32]> {
+    #[doc(hidden)]
+    pub fn task_key(&self) -> Option<[u8; 32]> {
         let secret = self.core.identity.get()?.secret?;
         PublicKey::of_node(&secret).ok().map(|key| key.0)
     }
@@ -141,7 +146,8 @@ impl Node {
     ///
     /// # Errors
     /// A group's name is not ASCII.
-    pub(crate) fn issue_task_certificate(
+    #[doc(hidden)]
+    pub fn issue_task_certificate(
         &self,
         holder: &str,
         claims: &TaskClaims,
@@ -158,7 +164,8 @@ impl Node {
     ///
     /// # Errors
     /// The certificate is malformed, or is for another key.
-    pub(crate) fn use_task_certificate(&self, issued: &[u8]) -> io::Result<Duration> {
+    #[doc(hidden)]
+    pub fn use_task_certificate(&self, issued: &[u8]) -> io::Result<Duration> {
         let identity: &Arc<Identity> = self.core.identity.get().ok_or_else(|| io::Error::other("the node is not bound"))?;
         let grant: Grant = serde_json::from_slice(issued)?;
         let certificate = Certificate::parse(&grant.certificate).ok_or_else(|| io::Error::other("malformed certificate"))?;

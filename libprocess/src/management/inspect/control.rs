@@ -180,7 +180,7 @@ fn stop(slot: Arc<dyn AnySlot>, counter: u64) {
 
 fn duration_in(request: &Request) -> Result<Option<Duration>, Response> {
     let Some(text) = request.query.get("duration") else { return Ok(None) };
-    let read = libprocess_wire::internal::units::lenient_duration(text).filter(|time| !time.is_zero());
+    let read = libprocess_wire::units::lenient_duration(text).filter(|time| !time.is_zero());
     read.map(Some).ok_or_else(|| Response::error(400, "duration must be a number and a unit: duration=10mins"))
 }
 

@@ -30,7 +30,7 @@ const SCRAPE_WITHIN: Duration = Duration::from_secs(5);
 
 /// Collects all metrics, subject to the rate limit and the timeout.
 async fn values(core: &Arc<NodeCore>, request: &Request, within: Duration) -> Result<BTreeMap<String, f64>, Response> {
-    let within = match request.query.get("timeout").map(|text| libprocess_wire::internal::units::lenient_duration(text)) {
+    let within = match request.query.get("timeout").map(|text| libprocess_wire::units::lenient_duration(text)) {
         None => within,
         Some(Some(within)) => within,
         Some(None) => {

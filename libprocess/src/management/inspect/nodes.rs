@@ -145,12 +145,14 @@ async fn relay(node: Node, request: Request) -> Result<Response, Response> {
 
 impl Node {
     /// This node and the daemons that it can inspect: masters first, then frameworks, then agents.
-    pub(crate) fn inspectable_daemons(&self) -> Vec<SocketAddr> {
+    #[doc(hidden)]
+    pub fn inspectable_daemons(&self) -> Vec<SocketAddr> {
         neighbours(self).iter().filter(|target| target.role != Role::Operator).map(|target| target.address).collect()
     }
 
     /// Passes a request that this node has authorised to another node. `view` is the end of its path, such as `trace/NAME`.
-    pub(crate) async fn relay_inspection(&self, to: SocketAddr, view: &str, request: Request) -> Response {
+    #[doc(hidden)]
+    pub async fn relay_inspection(&self, to: SocketAddr, view: &str, request: Request) -> Response {
         let response = match view.starts_with("trace") || view == "deadletters/follow" {
             true => self.fetch_stream(to, request, RELAY_TIMEOUT).await,
             false => self.fetch(to, request, RELAY_TIMEOUT).await,

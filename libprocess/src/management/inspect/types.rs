@@ -9,7 +9,7 @@ use crate::{node::NodeCore, runtime::mailbox::Head};
 
 /// The actors of one type. `/inspect/types` responds with `{"types": {TYPE: TypeStats}}`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[allow(missing_docs, reason = "internal")]
+#[allow(missing_docs, reason = "only this workspace uses it")]
 pub struct TypeStats {
     pub count: u64,
     pub mailbox_length: u64,

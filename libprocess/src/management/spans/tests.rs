@@ -11,10 +11,9 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::{
-    internal::HANG_TIMEOUT,
     prelude::*,
     runtime::observers::spans::WAITING_MAX,
-    testing::{Sim, seeds, simulate},
+    testing::{HANG_TIMEOUT, Sim, seeds, simulate},
 };
 
 /// A sink that stores its spans.

@@ -8,8 +8,7 @@ use std::{
 };
 
 use libprocess_wire::{
-    Address, AskError, Encode, Incarnation, Name, Path, Protocol, Runtime, Scope, WireType, codec::CodecError,
-    internal::WireTypeInternal, with_scope,
+    Address, AskError, Encode, Incarnation, Name, Path, Protocol, Runtime, Scope, WireType, codec::CodecError, with_scope,
 };
 
 use super::{

@@ -31,10 +31,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     ConnectError,
-    internal::HANG_TIMEOUT,
     network::keys::{self, ClusterKey, ExecutorCredential},
     prelude::*,
-    testing::{Probe, Sim},
+    testing::{HANG_TIMEOUT, Probe, Sim},
 };
 
 const SOON: Duration = Duration::from_secs(5);

@@ -175,7 +175,7 @@ fn generate_key() -> io::Result<KeyPair> {
 
 /// The crypto provider for all authentication and encryption between nodes.
 pub(crate) fn provider() -> Arc<CryptoProvider> {
-    let mut provider = crate::internal::crypto_provider();
+    let mut provider = crate::keys::crypto_provider();
     // A server of rustls picks P-384 whenever both sides have it. That takes many times as long, and each task makes a handshake.
     provider.kx_groups.retain(|group| group.name() != rustls::NamedGroup::secp384r1);
     Arc::new(provider)
@@ -451,7 +451,7 @@ struct KeyVerifier(Arc<CryptoProvider>, Option<String>);
 /// For a connection that only carries QUIC.
 pub(crate) fn unverified_client() -> io::Result<rustls::ClientConfig> {
     // A reverse proxy may accept only groups that nodes do not use.
-    let all_groups = Arc::new(crate::internal::crypto_provider());
+    let all_groups = Arc::new(crate::keys::crypto_provider());
     let builder = rustls::ClientConfig::builder_with_provider(all_groups).with_safe_default_protocol_versions();
     let verifier = Arc::new(KeyVerifier(provider(), None));
     Ok(builder.map_err(io::Error::other)?.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth())

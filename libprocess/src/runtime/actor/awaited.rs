@@ -7,7 +7,7 @@ use std::{
 
 use libprocess_wire::{
     Address, AnyRoute,
-    internal::waits::{Need, Record},
+    waits::{Need, Record},
 };
 use serde::{Deserialize, Serialize};
 
@@ -23,7 +23,7 @@ use crate::{
 /// What a handler awaits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[allow(missing_docs, reason = "internal")]
+#[allow(missing_docs, reason = "only this workspace uses it")]
 pub enum Kind {
     Reply,
     Capacity,

@@ -55,7 +55,8 @@ impl Sender {
     }
 
     /// Whether the sending node has its certificate from a login.
-    pub(crate) fn is_login(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_login(&self) -> bool {
         self.certificate.as_ref().and_then(|certificate| certificate.claims.as_ref()).is_some_and(|claims| claims.is_login)
     }
 
@@ -171,8 +172,8 @@ pub(crate) fn serve<M: Wire + Debug>(slot: &Arc<Slot<M>>) {
 /// Decodes a message, and passes the caller's deadline to the replies in it.
 fn decode<D: Wire>(encoded: Encoded<'_>, msg_context: Option<MessageContext>) -> Result<D, AskError> {
     let decoded = match msg_context {
-        Some(msg_context) => with_context(msg_context, || libprocess_wire::internal::decode(encoded.version, encoded.bytes)),
-        None => libprocess_wire::internal::decode(encoded.version, encoded.bytes),
+        Some(msg_context) => with_context(msg_context, || libprocess_wire::WireType::decode(encoded.version, encoded.bytes)),
+        None => libprocess_wire::WireType::decode(encoded.version, encoded.bytes),
     };
     decoded.map_err(|error| match error {
         codec::CodecError::TooLarge => AskError::TooLarge,

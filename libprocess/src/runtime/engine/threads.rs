@@ -573,7 +573,7 @@ mod tests {
         });
         let making = threads.clone();
         std::thread::spawn(move || made.send(making.own(Placement::Pinned).index));
-        assert_eq!(is_made.recv_timeout(crate::internal::HANG_TIMEOUT), Ok(1), "they wait for each other");
+        assert_eq!(is_made.recv_timeout(crate::testing::HANG_TIMEOUT), Ok(1), "they wait for each other");
         threads.shut_down();
     }
 

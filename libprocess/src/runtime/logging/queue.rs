@@ -110,7 +110,7 @@ mod tests {
             queue.write(Level::INFO, &vec![number; CAPACITY_BYTES / 4], || 0);
         }
         drop(blocked);
-        queue.flush(crate::internal::HANG_TIMEOUT);
+        queue.flush(crate::testing::HANG_TIMEOUT);
         let written = WRITTEN.lock();
         assert_eq!(Vec::from_iter(written[..4].iter().map(|line| line[0])), [0, 1, 2, 3]);
         assert_eq!(written[4..], [b"dropped 3 log lines because it hung\n"]);

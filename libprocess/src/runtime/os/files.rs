@@ -11,7 +11,7 @@ use std::{
     sync::Arc,
 };
 
-pub(crate) mod checked_json;
+pub mod checked_json;
 mod probe;
 mod real;
 pub(crate) mod replacement;

@@ -3,6 +3,6 @@
 /// 64 random bits, or 0 if the system has none.
 pub(crate) fn random_u64() -> u64 {
     let mut bytes = [0; 8];
-    let _ = crate::internal::crypto_provider().secure_random.fill(&mut bytes);
+    let _ = crate::keys::crypto_provider().secure_random.fill(&mut bytes);
     u64::from_le_bytes(bytes)
 }

@@ -5,10 +5,7 @@ use std::{cell::Cell, collections::BTreeMap};
 use libprocess_wire::{
     WireType,
     codec::{self, CodecError},
-    internal::{
-        WireTypeInternal,
-        layout::{LayoutError, Layouts},
-    },
+    layout::{LayoutError, Layouts},
 };
 
 use super::Durable;
@@ -52,7 +49,7 @@ impl<'a> Reader<'a> {
         }
         if self.wire.accepts(version) {
             self.check(version)?;
-            return Ok(libprocess_wire::internal::decode(version, &stored.bytes)?);
+            return Ok(libprocess_wire::WireType::decode(version, &stored.bytes)?);
         }
         USED_DEFAULT.set(false);
         let event = A::older(version, &stored.bytes);

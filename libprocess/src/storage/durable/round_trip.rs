@@ -13,7 +13,7 @@ const FIX: &str = "move #[serde(skip)] variants to the end, and use no skip_seri
 
 /// Why a value cannot be stored.
 #[derive(Debug, thiserror::Error)]
-#[allow(missing_docs, reason = "internal")]
+#[allow(missing_docs, reason = "only this workspace uses it")]
 pub enum RoundTripError {
     #[error(transparent)]
     Unencodable(CodecError),

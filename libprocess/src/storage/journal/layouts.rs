@@ -11,10 +11,7 @@ use std::{
 
 use libprocess_wire::{
     WireType,
-    internal::{
-        WireTypeInternal,
-        layout::{LayoutError, Layouts},
-    },
+    layout::{LayoutError, Layouts},
 };
 
 use crate::runtime::os::files::Disk;

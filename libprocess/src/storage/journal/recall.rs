@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use libprocess_wire::{Reply, internal::layout::Layouts};
+use libprocess_wire::{Reply, layout::Layouts};
 
 use super::{
     JournalError, Opened, Stored,

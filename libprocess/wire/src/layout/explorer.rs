@@ -44,7 +44,7 @@ impl serde::de::Error for Stop {
 
 /// Why a type, or a part of it, cannot be traced. A `place` is the path to a field.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[allow(missing_docs, reason = "internal")]
+#[allow(missing_docs, reason = "only this workspace uses it")]
 pub enum TraceError {
     #[error("its `Deserialize` panicked on a sample value; return an error instead")]
     Panicked,

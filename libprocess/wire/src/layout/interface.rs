@@ -46,7 +46,7 @@ enum Shape {
 
 /// A request's body has another form than its message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[allow(missing_docs, reason = "internal")]
+#[allow(missing_docs, reason = "only this workspace uses it")]
 pub enum BodyError {
     #[error("it has no fields; send no body")]
     NoFields,

@@ -153,7 +153,7 @@ impl Allocator {
     ///
     /// # Errors
     /// [`Error::AgentUnknown`].
-    pub(crate) fn exclude_agent(&mut self, id: &AgentId, excluded: bool) -> Result<(), Error> {
+    pub fn exclude_agent(&mut self, id: &AgentId, excluded: bool) -> Result<(), Error> {
         let slot = self.agent_slot(id)?;
         self.ledger.agents[slot].excluded = excluded;
         Ok(())

@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use libprocess::Node;
-use libprocess::internal::NodeInternal;
-use libprocess::internal::conditions::{Condition, Kind};
-use mesos_access::internal::balancers::{CertificateStatus, MAX_ITEMS, REPORT_LIFETIME, Report};
+use libprocess::conditions::{Condition, Kind};
+use mesos_access::balancers::{CertificateStatus, MAX_ITEMS, REPORT_LIFETIME, Report};
 
 const MAX_BALANCERS: usize = 256;
 const MAX_NAME_CHARS: usize = 255;

@@ -4,7 +4,7 @@
 //! has the time in it, so a secret that a user has put belongs to no stack.
 
 use libprocess::http::Response;
-use mesos_access::{internal::balancers::StoredName, secrets::SecretName};
+use mesos_access::{balancers::StoredName, secrets::SecretName};
 use mesos_protocol::{messages::state::Write, roles::Role};
 use serde::{Deserialize, Serialize};
 

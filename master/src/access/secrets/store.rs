@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use mesos_access::internal::balancers::{BalancerSecret, StoredName};
+use mesos_access::balancers::{BalancerSecret, StoredName};
 use serde::{Deserialize, Serialize};
 
 use super::cipher::{Key, Sealed};

@@ -1,6 +1,6 @@
 use libprocess::keys::{ClusterKey, RotationStep};
 use libprocess_raft::StateMachine;
-use mesos_access::internal::balancers::StoredName;
+use mesos_access::balancers::StoredName;
 use mesos_access::secrets::MAX_VALUE_BYTES;
 
 use super::cipher::Key;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures_util::lock::Mutex;
 use libprocess::prelude::*;
-use mesos_access::internal::balancers::StoredName;
+use mesos_access::balancers::StoredName;
 use mesos_access::secrets::SecretName;
 use mesos_protocol::values::Blob;
 

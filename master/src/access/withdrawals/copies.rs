@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::lock::Mutex;
 use libprocess::prelude::*;
-use mesos_access::internal::withdrawals::{Answer, Request, WATCH_INTERVAL};
+use mesos_access::withdrawals::{Answer, Request, WATCH_INTERVAL};
 use mesos_protocol::ids::ClusterId;
 use mesos_protocol::values::Blob;
 

@@ -10,10 +10,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use libprocess::ui::Listing;
-use libprocess::{http::Response, internal::collections::Collect};
+use libprocess::{collections::Collect, http::Response};
 use mesos_http::legacy::{self, merge};
 use mesos_protocol::agent::{AgentInfo, Domain};
-use mesos_protocol::internal::labels::FrameworkLabel;
+use mesos_protocol::labels::FrameworkLabel;
 use mesos_protocol::resources::{Name, Resource, Resources};
 use mesos_protocol::status::TaskState;
 use mesos_protocol::task::Task;

@@ -5,8 +5,8 @@ use std::{
     fmt,
 };
 
-use libprocess::internal::collections::Collect;
-use mesos_protocol::{internal::schedulers::StackScheduler, roles::Role};
+use libprocess::collections::Collect;
+use mesos_protocol::{messages::schedulers::StackScheduler, roles::Role};
 use serde::{Deserialize, Serialize};
 
 use crate::acl::Action;
@@ -258,7 +258,7 @@ impl User {
     }
 
     /// Its rights while it deploys a stack: it counts as a member of the roles that it deploys to.
-    pub(crate) fn while_deploying(&self) -> User {
+    pub fn while_deploying(&self) -> User {
         let mut user = self.clone();
         for (role, run_as) in &self.deploys {
             add_role(&mut user.roles, role, run_as);
@@ -275,7 +275,7 @@ impl User {
         self.administrator
     }
 
-    pub(crate) fn is_balancer(&self) -> bool {
+    pub fn is_balancer(&self) -> bool {
         self.balancer
     }
 

@@ -8,10 +8,12 @@ use std::{
 use futures_util::FutureExt;
 use libprocess::{
     Node,
-    http::{Authentication, BoxedFuture, Principal, Request, Response},
-    internal::calls::{Failure, user_tokens},
+    http::{
+        Authentication, BoxedFuture, Principal, Request, Response,
+        calls::{Failure, user_tokens},
+    },
 };
-use mesos_protocol::internal::task_nodes::MASTER_CALL_ROUTE;
+use mesos_protocol::messages::task_nodes::MASTER_CALL_ROUTE;
 
 use super::{SCHEDULER_API, Security};
 use crate::{call_tokens, messages, passwords::Refusal, policy::User};
@@ -29,7 +31,7 @@ fn unauthorized(why: &str) -> Response {
 }
 
 /// Refuses a request whose password has been replaced since it was checked. `user` is the caller's user as it is now.
-pub(crate) fn check_password_is_current(request: &Request, user: Option<&User>) -> Result<(), Response> {
+pub fn check_password_is_current(request: &Request, user: Option<&User>) -> Result<(), Response> {
     let claim = request.principal.as_ref().and_then(|principal| principal.claims.get(PASSWORD_SET_CLAIM));
     let Some(checked) = claim.and_then(|time| time.parse::<u64>().ok()) else { return Ok(()) };
     // The leader checks passwords, so this node may not know of the newest one yet.

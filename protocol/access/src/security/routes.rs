@@ -4,8 +4,8 @@ use libprocess::http::Request;
 
 use super::{Daemon, Security};
 use crate::acl::{Action, Approver, Denied};
-use crate::internal::SET_LOGGING_LEVEL;
 use crate::policy::Grant;
+use crate::security::SET_LOGGING_LEVEL;
 
 /// On every node, they show nothing that a rule can hide. `/inspect/watch` checks each path that it reads.
 const PUBLIC: &[&str] = &["/help", "/inspect/watch", "/system/stats.json", "/ui"];

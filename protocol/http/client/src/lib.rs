@@ -4,7 +4,7 @@
 
 #![doc(hidden)]
 
-use libprocess::internal::proxy::{InvalidProxy, ProxySettings};
+use libprocess::proxy::{InvalidProxy, ProxySettings};
 use reqwest::{ClientBuilder, Url, redirect::Policy};
 
 /// Whether a client's requests go through a proxy.
@@ -56,7 +56,7 @@ pub fn blocking_builder(proxy: Proxy) -> reqwest::blocking::ClientBuilder {
 
 /// Makes ring the default provider of rustls, unless the process has one already.
 pub fn install_tls_provider() {
-    let _ = libprocess::internal::crypto_provider().install_default();
+    let _ = libprocess::keys::crypto_provider().install_default();
 }
 
 #[cfg(test)]

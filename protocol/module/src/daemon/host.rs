@@ -6,12 +6,8 @@ use futures_util::{
     FutureExt,
     future::{AbortHandle, abortable},
 };
-use libprocess::{
-    SupervisorBuilder,
-    internal::{ExecutorCredentialInternal, backoff, lasting_executor_credential},
-    prelude::*,
-};
-use mesos_protocol::{ids::UpdateUuid, internal::task_nodes, units::display_duration};
+use libprocess::{SupervisorBuilder, backoff, keys::lasting_executor_credential, prelude::*};
+use mesos_protocol::{ids::UpdateUuid, messages::task_nodes, units::display_duration};
 
 use super::{
     flags::{ModuleFlags, ModuleSpec},

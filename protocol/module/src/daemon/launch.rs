@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use mesos_access::internal::HasSecrets;
+use mesos_access::secrets::HasSecrets;
 use mesos_protocol::{
     executor::ExecutorInfo,
     framework::FrameworkInfo,
     ids::{ExecutorId, FrameworkId, TaskId},
-    internal::labels::PREFIX,
+    labels::PREFIX,
     messages::executors::{self, RunId},
     task::{CommandInfo, TaskInfo, Variable, VariableValue},
 };

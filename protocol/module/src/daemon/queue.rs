@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use mesos_access::internal::Values;
+use mesos_access::secrets::Values;
 use mesos_protocol::messages::executors::RunId;
 
 use super::{hooks::Verdict, launch::Launch};

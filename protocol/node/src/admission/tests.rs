@@ -1,5 +1,5 @@
-use libprocess::internal::tasks::TaskClaims;
-use mesos_protocol::internal::task_nodes::Version;
+use libprocess::identity::tasks::TaskClaims;
+use mesos_protocol::messages::task_nodes::Version;
 
 use super::*;
 

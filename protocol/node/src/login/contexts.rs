@@ -11,7 +11,7 @@ use std::{
 use libprocess::{
     Role,
     identity::{ClusterAuthority, JoinToken},
-    internal::{Durability, FileAccess},
+    os::{Durability, FileAccess},
 };
 use mesos_detector::Detector;
 use serde::{Deserialize, Serialize};
@@ -232,7 +232,7 @@ impl Contexts {
 
     fn write(&self, path: &Path) -> io::Result<()> {
         let text = serde_json::to_string_pretty(self)? + "\n";
-        libprocess::internal::replace_file_via(
+        libprocess::os::replace_file_via(
             path,
             &path.with_extension("new"),
             text.as_bytes(),

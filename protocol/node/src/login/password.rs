@@ -4,14 +4,13 @@ use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use libprocess::{
-    Role,
+    MasterAddress, Role,
     http::Credential,
     identity::{ClusterAuthority, JoinToken, LoginError},
-    internal::MasterAddress,
     os::blocking,
     time::secs,
 };
-use mesos_detector::{Detector, internal::DetectorInternal};
+use mesos_detector::Detector;
 
 use super::Trusted;
 

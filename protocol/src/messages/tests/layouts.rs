@@ -1,7 +1,6 @@
 //! Every protocol can be traced, so that no daemon logs a warning about it.
 
 use libprocess_wire::WireType;
-use libprocess_wire::internal::WireTypeInternal;
 
 use crate::{
     messages::{
@@ -21,7 +20,7 @@ fn all_protocols_have_a_layout() {
         WireType::of::<Authenticated<master_scheduler::ToMaster>>(),
         WireType::of::<Authenticated<state::Request>>(),
         WireType::of::<executors::ToAgent>(),
-        WireType::of::<crate::internal::Invitation>(),
+        WireType::of::<crate::messages::Invitation>(),
         WireType::of::<leadership::Request>(),
         WireType::of::<master_agent::ToAgent>(),
         WireType::of::<master_agent::ToMaster>(),

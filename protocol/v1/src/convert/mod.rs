@@ -40,6 +40,7 @@ mod tests;
 use std::fmt::Display;
 use std::time::Duration;
 
+pub use self::{invalid_tasks::remove_invalid_tasks, values::parse_domain};
 use crate::Error;
 
 /// The value of a required field.

@@ -10,7 +10,7 @@ use libprocess::{
 use mesos_protocol::{
     container::{Image, NetworkInfo},
     ids::ContainerId,
-    internal::images::{ImageDigest, Resolution},
+    images::{ImageDigest, Resolution},
 };
 
 use super::{

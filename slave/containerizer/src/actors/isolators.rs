@@ -10,10 +10,10 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use libprocess::{internal::backoff, prelude::*};
+use libprocess::{backoff, prelude::*};
 use mesos_module::{
-    internal::{Handle, ModuleSpec, Modules, isolator::unpack},
-    isolator::{Container, Request, Setup},
+    Handle, ModuleSpec, Modules,
+    isolator::{Container, Request, Setup, daemon::unpack},
 };
 use mesos_protocol::{container::Volume, ids::ContainerId, resources::Resources, status::Reason};
 

@@ -3,7 +3,7 @@
 use std::{fs, io, path::PathBuf, sync::Arc, time::Duration};
 
 use libprocess::os::process::{Launch, look_up};
-use mesos_fetcher::internal::docker::Missing;
+use mesos_fetcher::docker::Missing;
 use mesos_protocol::{task::CommandInfo, units::display_duration};
 use serde::{Deserialize, Serialize};
 

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, io};
 
-use libprocess::{internal::collections::Collect, os::process::Account};
+use libprocess::{collections::Collect, os::process::Account};
 use mesos_protocol::{
     checks::IpProtocol,
     container::{DockerInfo, DockerNetwork, IpcMode, Seccomp},

@@ -11,7 +11,7 @@ use std::{
     time::SystemTime,
 };
 
-use libprocess::internal::{Durability, FileAccess};
+use libprocess::os::{Durability, FileAccess};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
@@ -59,7 +59,7 @@ fn load(work_dir: &Path) -> io::Result<Stored> {
     };
     let stored: Stored = match fs::read(&path) {
         Ok(bytes) => {
-            libprocess::internal::checked_json::verify(&bytes).map_err(|error| unreadable(error.to_string()))?;
+            libprocess::os::checked_json::verify(&bytes).map_err(|error| unreadable(error.to_string()))?;
             serde_json::from_slice(&bytes).map_err(|error| unreadable(error.to_string()))?
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => Stored { version: VERSION, volumes: BTreeMap::new() },
@@ -75,14 +75,8 @@ fn save(work_dir: &Path, stored: &Stored) -> io::Result<()> {
     let path = work_dir.join(FILE);
     let write = || {
         fs::create_dir_all(work_dir.join("meta"))?;
-        let bytes = libprocess::internal::checked_json::encode(stored)?;
-        libprocess::internal::replace_file_via(
-            &path,
-            &path.with_extension("tmp"),
-            &bytes,
-            FileAccess::Umask,
-            Durability::Synced,
-        )
+        let bytes = libprocess::os::checked_json::encode(stored)?;
+        libprocess::os::replace_file_via(&path, &path.with_extension("tmp"), &bytes, FileAccess::Umask, Durability::Synced)
     };
     write().map_err(cannot("write", &path))
 }
@@ -140,7 +134,7 @@ pub(super) fn directories(work_dir: &Path) -> io::Result<Vec<PathBuf>> {
 
 /// Forgets the directory of a volume that is destroyed, or about to be created.
 pub(crate) fn forget(work_dir: &Path, directory: &Path) -> io::Result<()> {
-    mesos_fetcher::internal::programs::release(work_dir, directory)?;
+    mesos_fetcher::programs::release(work_dir, directory)?;
     let _lock = LOCK.lock();
     let mut stored = load(work_dir)?;
     match stored.volumes.remove(key(work_dir, directory)) {

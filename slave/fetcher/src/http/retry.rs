@@ -89,7 +89,7 @@ fn retry_with<T>(mut attempt: impl FnMut() -> Result<T, Failure>, mut sleep: imp
             Err(failure) => failure,
         };
         let Some(retry_after) = retry_after else { return Err(error) };
-        let delay = retry_after.max(libprocess::internal::backoff::doubled_times(FIRST_DELAY, attempts, WAIT_MAX));
+        let delay = retry_after.max(libprocess::backoff::doubled_times(FIRST_DELAY, attempts, WAIT_MAX));
         attempts += 1;
         if retry_after > time_left {
             return Err(io::Error::other(format!("{error}, and asks to wait {} seconds", retry_after.as_secs())));

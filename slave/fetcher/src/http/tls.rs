@@ -19,7 +19,7 @@ use rustls::{
 pub(super) fn config(unverified_host: Option<&str>) -> io::Result<ClientConfig> {
     // There may be no certificates. Plain HTTP works without them.
     let verifier = Verifier::new(rustls_native_certs::load_native_certs().certs, unverified_host);
-    let builder = ClientConfig::builder_with_provider(Arc::new(libprocess::internal::crypto_provider()));
+    let builder = ClientConfig::builder_with_provider(Arc::new(libprocess::keys::crypto_provider()));
     let builder = builder.with_safe_default_protocol_versions().map_err(io::Error::other)?;
     Ok(builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier)).with_no_client_auth())
 }
@@ -36,7 +36,7 @@ impl Verifier {
     fn new(trusted: Vec<CertificateDer<'static>>, unverified_host: Option<&str>) -> Verifier {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(trusted.iter().cloned());
-        let algorithms = libprocess::internal::crypto_provider().signature_verification_algorithms;
+        let algorithms = libprocess::keys::crypto_provider().signature_verification_algorithms;
         Verifier { trusted, roots, unverified_host: unverified_host.map(Into::into), algorithms }
     }
 }

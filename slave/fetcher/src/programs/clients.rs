@@ -10,11 +10,11 @@ use std::{
 };
 
 use libprocess::{
-    internal::proxy::{InvalidProxy, ProxySettings},
     os::{
         blocking,
         process::{Account, Launch, Output, Signal, describe_status},
     },
+    proxy::{InvalidProxy, ProxySettings},
 };
 
 use super::Request;

@@ -17,7 +17,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess::internal::{Durability, FileAccess, checked_json};
+use libprocess::os::{Durability, FileAccess, checked_json};
 use mesos_protocol::roles::Role;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -151,13 +151,7 @@ impl Store {
         let new = self.root.join("holder.new");
         let holder = Holder { version: VERSION, path: path.to_owned(), program: key.map(str::to_owned) };
         let bytes = checked_json::encode(&holder)?;
-        libprocess::internal::replace_file_via(
-            &self.holder_file(path),
-            &new,
-            &bytes,
-            FileAccess::Umask,
-            Durability::Synced,
-        )?;
+        libprocess::os::replace_file_via(&self.holder_file(path), &new, &bytes, FileAccess::Umask, Durability::Synced)?;
         if let Some(key) = key {
             paths::remove(&self.directory(key).with_extension(UNUSED))?;
         }

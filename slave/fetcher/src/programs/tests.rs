@@ -2,7 +2,7 @@
 
 use std::{fs, os::unix::fs::symlink};
 
-use libprocess::internal::proxy::ProxySettings;
+use libprocess::proxy::ProxySettings;
 use proptest::prelude::*;
 use tempfile::TempDir;
 

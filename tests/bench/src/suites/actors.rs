@@ -11,7 +11,6 @@ use std::{env, fs, io::Read, net::SocketAddr, path::Path, process::Command, thre
 use libprocess::{http, keys::ClusterKey, os::blocking::wait, prelude::*};
 use mesos_conformance::ports;
 use mesos_task::Client;
-use mesos_task::internal::ClientInternal;
 use nix::{
     sys::signal::{Signal, kill},
     unistd,

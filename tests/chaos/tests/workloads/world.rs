@@ -8,11 +8,10 @@ use std::{
 use libprocess::{
     Node, Role,
     http::{Request, Response},
-    internal::within,
     testing::Sim,
     time::secs,
 };
-use mesos_discovery::internal::{ConfigInternal, Previewer};
+use mesos_discovery::lb::Previewer;
 use mesos_kit::{Cluster, Ledger, Start, Volumes};
 use mesos_protocol::{flags, ids::TaskId, resources::Name, task::VariableValue};
 use serde_json::{Value, json};
@@ -216,7 +215,7 @@ impl SimulatedCluster {
         let line = format!("--group external --haproxy-config /nonexistent/haproxy.cfg --{flag} {address}");
         let mut config: mesos_discovery::lb::Config = flags::read(&line).unwrap();
         config.drop_default_marathon();
-        within(self.sim.test_node(), secs(1), self.previewer.preview(&self.balancer, &config)).await?.ok()
+        self.sim.test_node().within(secs(1), self.previewer.preview(&self.balancer, &config)).await?.ok()
     }
 
     fn running_instance(&self, scheduler: Scheduler) -> Option<&Node> {
@@ -227,7 +226,7 @@ impl SimulatedCluster {
     pub(super) async fn send(&self, scheduler: Scheduler, method: &str, path: &str, body: Value) -> Answer {
         let Some(node) = self.running_instance(scheduler) else { return Answer::Refused(0, "connection refused".into()) };
         let request = Request { method: method.into(), ..Request::post(path, &body) };
-        answer_of(within(self.sim.test_node(), REQUEST_TIMEOUT, node.handle_request(request)).await)
+        answer_of(self.sim.test_node().within(REQUEST_TIMEOUT, node.handle_request(request)).await)
     }
 
     pub(super) async fn get(&self, scheduler: Scheduler, path: &str) -> Option<Value> {
@@ -245,9 +244,7 @@ impl SimulatedCluster {
         let Some(leader) = self.leading_master().await else { return Answer::Refused(0, "no master leads".into()) };
         let mut request = Request::post(path, body);
         request.headers.insert("content-type".into(), "application/json".into());
-        answer_of(
-            within(self.sim.test_node(), REQUEST_TIMEOUT, self.cluster.masters()[leader].handle_request(request)).await,
-        )
+        answer_of(self.sim.test_node().within(REQUEST_TIMEOUT, self.cluster.masters()[leader].handle_request(request)).await)
     }
 
     async fn leading_master(&self) -> Option<usize> {

@@ -5,7 +5,7 @@ use mesos_conformance::processes;
 use mesos_containerizer::{
     Boxed, Chunk, Collected, ContainerFlags, ContainerLaunch, Entry, FileError, LaunchError, Launcher, ProcessLauncher,
     SandboxPath,
-    internal::host::{Host, ResultRetention, Sandboxes},
+    host::{Host, ResultRetention, Sandboxes},
 };
 use mesos_protocol::{ids::ContainerId, roles::Role, status::Reason};
 

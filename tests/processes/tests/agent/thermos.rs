@@ -1,7 +1,7 @@
 //! The Thermos executor on real processes.
 
 use mesos_conformance::mock_server::MockServer;
-use mesos_executors::internal::thermos::{self, Assignment};
+use mesos_executors::thermos::{self, Assignment};
 use mesos_protocol::container::{ContainerInfo, ContainerKind, Image, ImageSource};
 use serde_json::json;
 

@@ -1,7 +1,5 @@
 //! Groups that reach each other, with real certificates. The nodes run in the test, so they outlive their tasks.
 
-use libprocess::internal::BuilderInternal;
-use libprocess::internal::ExecutorCredentialInternal;
 use libprocess::keys::ExecutorCredential;
 use mesos_node::link::{Link, Stage};
 use mesos_protocol::ids::ContainerId;

@@ -35,7 +35,7 @@ impl Framework for Greedy {
 
 fn run_as_program(arguments: &str) -> ! {
     let line = ["mesos-greedy-queue"].into_iter().chain(arguments.split_whitespace()).map(OsString::from);
-    let code = mesos_framework::internal::daemon::main_with::<Greedy>(line.collect());
+    let code = mesos_framework::daemon::main_with::<Greedy>(line.collect());
     std::process::exit((0..=u8::MAX).find(|number| ExitCode::from(*number) == code).unwrap().into());
 }
 

@@ -214,7 +214,7 @@ impl Framework for Own {
 #[test]
 fn own_framework() {
     if env::var_os("OWN_MASTER").is_some() {
-        let _ = mesos_framework::internal::daemon::main_with::<Own>(vec![OsString::from("mesos-own")]);
+        let _ = mesos_framework::daemon::main_with::<Own>(vec![OsString::from("mesos-own")]);
         return;
     }
     let cluster = Local::start(1, &[RESOURCES]);

@@ -5,14 +5,10 @@ use std::sync::{
     atomic::{AtomicU32, Ordering::Relaxed},
 };
 
-use libprocess::{
-    Address, Node, Reply, Role, Wire, http,
-    internal::{NodeInternal, within},
-};
+use libprocess::{Address, Node, Reply, Role, Wire, http};
 use mesos_node::link::{Link, Stage};
-use mesos_protocol::internal::task_nodes::{ACTOR, Caller, Origin, Refusal, Request, ToMaster};
+use mesos_protocol::messages::task_nodes::{ACTOR, Caller, Origin, Refusal, Request, ToMaster};
 use mesos_task::Client;
-use mesos_task::internal::ClientInternal;
 
 use super::*;
 
@@ -296,7 +292,7 @@ fn call_through_the_master_ends_with_its_client() {
         // A real node knows its agent by the certificate.
         node.admit_key_holders("/call", Role::Agent);
         let request = http::Request::post("/call/shop/listener/Wait?timeout=25", &serde_json::json!({}));
-        let response = within(sim.test_node(), secs(2), scene.cluster.master().handle_request(request)).await;
+        let response = sim.test_node().within(secs(2), scene.cluster.master().handle_request(request)).await;
         assert!(response.is_none(), "{response:?}");
         scene.sleep(2).await;
         assert_eq!(left.load(Relaxed), 1);

@@ -1,6 +1,6 @@
 //! The Thermos executor.
 
-use mesos_executors::internal::thermos::{self, Assignment};
+use mesos_executors::thermos::{self, Assignment};
 use mesos_protocol::task::KillPolicy;
 use serde_json::{Value, json};
 

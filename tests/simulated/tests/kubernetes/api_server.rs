@@ -7,10 +7,7 @@ use std::{
 
 use futures_util::{StreamExt, future::BoxFuture, stream};
 use libprocess::{Reply, http::Request};
-use mesos_framework::{
-    fetch::{Fetch, FetchError},
-    internal::{Opened, Service},
-};
+use mesos_framework::fetch::{Fetch, FetchError, Opened, Service};
 use serde_json::{Value, json};
 
 const PAGE_SIZE: usize = 2;

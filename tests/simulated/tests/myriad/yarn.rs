@@ -6,10 +6,7 @@ use std::{
 };
 
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream};
-use mesos_framework::{
-    fetch::{Fetch, FetchError},
-    internal::{Opened, Service},
-};
+use mesos_framework::fetch::{Fetch, FetchError, Opened, Service};
 use serde_json::{Value, json};
 
 const CONTAINER_MEM: i64 = 256;

@@ -1,7 +1,6 @@
 //! Lending of idle resources, on an agent with 4 CPUs and 4,000 MB that one service holds.
 
 use libprocess::Address;
-use mesos_slave::internal::ConfigInternal;
 
 use super::*;
 

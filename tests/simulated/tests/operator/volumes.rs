@@ -2,7 +2,6 @@
 
 use std::{cell::Cell, path::Path};
 
-use libprocess::internal::DiskFaultsInternal;
 use mesos_protocol::{
     container::Volume,
     ids::OperationId,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use mesos_client::plan::{self, ApplyError, Operation, Outcome, Plan, Progress, STALL_TIMEOUT, YesFlag};
 use mesos_protocol::{
-    internal::labels::{COOPERATIVE, TaskLabel},
+    labels::{COOPERATIVE, TaskLabel},
     units::parse_duration,
 };
 use serde_json::{Value, json};

@@ -2,9 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use libprocess::internal::collections::Collect;
-use mesos_framework::internal::ReplicaInternal;
-use mesos_framework::internal::ReplicasInternal;
+use libprocess::collections::Collect;
 use mesos_framework::prelude::*;
 
 use super::{Difference, Update};

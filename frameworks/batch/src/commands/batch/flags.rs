@@ -3,7 +3,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use clap::Args;
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use mesos_access::secrets::SecretName;
 use mesos_client::{
     failure::Failure,
@@ -34,7 +34,7 @@ pub(crate) struct SchedulerFlags {
 impl SchedulerFlags {
     /// Uses the token of the job in which this command runs, if there is one.
     pub(super) fn prefer_job_token(&mut self) {
-        self.job_token = std::env::var(mesos_executors::internal::batch::calls::TOKEN_VARIABLE).ok();
+        self.job_token = std::env::var(mesos_executors::batch::calls::TOKEN_VARIABLE).ok();
     }
 }
 

@@ -6,9 +6,9 @@ mod sources;
 use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 
 use clap::Args;
-use libprocess::{internal::collections::LookupMap, time::secs};
+use libprocess::{collections::LookupMap, time::secs};
 use mesos_client::{failure::Failure, output, remote::FAILOVER_TIMEOUT, table::printable};
-use mesos_executors::internal::batch::collected::{
+use mesos_executors::batch::collected::{
     Collision, Download, DownloadError, NOT_COLLECTING, OMISSIONS_INDEX, Omissions, OtherFiles, Run, Target, UNMATCHED_INDEX,
 };
 use serde_json::json;

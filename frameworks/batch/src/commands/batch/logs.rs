@@ -9,7 +9,7 @@ use mesos_client::{
     output::{self, READER_GONE, complain},
     remote::{RemoteFlags, all},
 };
-use mesos_executors::internal::batch::output::Stream;
+use mesos_executors::batch::output::Stream;
 use serde_json::json;
 
 use super::{

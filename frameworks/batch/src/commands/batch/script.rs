@@ -7,7 +7,7 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
-use mesos_protocol::internal::uploads::Kind;
+use mesos_protocol::uploads::Kind;
 
 use super::{directives::Directives, flags::shell_words, slurm, submission::Submission};
 

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use mesos_protocol::units::parse_duration;
 
 use super::flags::parse_job;

@@ -15,7 +15,7 @@ use mesos_client::{
 };
 use mesos_daemon::config::values::decode_verbatim;
 use mesos_driver::json;
-use mesos_protocol::internal::uploads::Kind;
+use mesos_protocol::uploads::Kind;
 
 use crate::model::{JobSpec, MAX_INPUT_BYTES, MAX_LINE_BYTES, MAX_TASKS, Upload};
 

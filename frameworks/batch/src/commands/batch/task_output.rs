@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, time::Duration};
 
-use libprocess::{AskError, http::Request, internal::backoff, time::millis};
+use libprocess::{AskError, backoff, http::Request, time::millis};
 use mesos_client::{
     failure::Failure,
     logs::archive::{self, Archived, OwnAgent},
@@ -10,7 +10,7 @@ use mesos_client::{
     table::printable,
     tail,
 };
-use mesos_executors::internal::batch::output::{INDEX, RECORD_BYTES, Record, Stream, offset_of};
+use mesos_executors::batch::output::{INDEX, RECORD_BYTES, Record, Stream, offset_of};
 
 use super::client::Client;
 use crate::model::{JobId, Sandbox, TaskState, TaskView};

@@ -7,7 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use libprocess::internal::{Durability, FileAccess, replace_file_via};
+use libprocess::os::{Durability, FileAccess, replace_file_via};
 
 use super::{Domain, Error, records::Certificate};
 

@@ -9,7 +9,7 @@ use std::{
 };
 
 use libprocess::prelude::*;
-use mesos_access::internal::balancers::{CertificateStatus, MAX_ITEMS, Report};
+use mesos_access::balancers::{CertificateStatus, MAX_ITEMS, Report};
 use serde_json::json;
 
 use super::{

@@ -3,9 +3,7 @@
 use std::time::Duration;
 
 use libprocess::{Node, http::Request, time::secs};
-use mesos_access::internal::balancers::{
-    BalancerSecret, NAMESPACE, PUT_ROUTE, Put, READ_ROUTE, REPORT_ROUTE, Read, Report, Values,
-};
+use mesos_access::balancers::{BalancerSecret, NAMESPACE, PUT_ROUTE, Put, READ_ROUTE, REPORT_ROUTE, Read, Report, Values};
 use mesos_detector::Detector;
 use mesos_driver::state::Store;
 use serde::Serialize;

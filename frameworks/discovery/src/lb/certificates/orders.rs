@@ -6,10 +6,9 @@ use std::time::Duration;
 
 use libprocess::{
     Node,
-    internal::within,
     time::{hours, mins, secs},
 };
-use mesos_access::internal::balancers::{BalancerSecret, MAX_ITEMS, Put};
+use mesos_access::balancers::{BalancerSecret, MAX_ITEMS, Put};
 use mesos_driver::state::{self, StateError, Store};
 use serde_json::json;
 
@@ -65,7 +64,7 @@ impl Orderer {
         store.put(&key, json!(attempt).to_string()).await?;
 
         tracing::info!(%domain, "ordering a certificate");
-        let ordered = within(&self.node, ORDER_TIMEOUT, self.order(shared.account, domain)).await;
+        let ordered = self.node.within(ORDER_TIMEOUT, self.order(shared.account, domain)).await;
         let requested_delay = self.authority.take_requested_delay();
         match ordered.unwrap_or(Err(Error::TimedOut(ORDER_TIMEOUT))) {
             Ok(()) => {

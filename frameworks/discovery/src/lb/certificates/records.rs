@@ -5,10 +5,10 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use libprocess::{
-    internal::backoff,
+    backoff,
     time::{hours, secs},
 };
-use mesos_access::internal::balancers::{BalancerSecret, Values};
+use mesos_access::balancers::{BalancerSecret, Values};
 use reqwest::Url;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 

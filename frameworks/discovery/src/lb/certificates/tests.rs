@@ -1,7 +1,7 @@
 use std::{fs, os::unix::fs::PermissionsExt};
 
 use libprocess::time::{hours, secs};
-use mesos_access::internal::balancers::Values;
+use mesos_access::balancers::Values;
 use proptest::{collection::vec, prelude::*, sample::select, test_runner::RngSeed};
 use rcgen::{CertificateParams, KeyPair, date_time_ymd};
 

@@ -46,7 +46,7 @@ fn converse(stream: &mut (impl Read + Write), offers_tls: bool, commands: &mut V
 
 /// Sends one mail. Returns whether that succeeded, and the commands that the relay received.
 fn send(relay: Relay, flags: &str) -> (bool, String) {
-    let provider = libprocess::internal::crypto_provider();
+    let provider = libprocess::keys::crypto_provider();
     let _ = provider.clone().install_default();
     let signed = rcgen::generate_simple_self_signed(["other.test".to_owned()]).unwrap();
     let key = PrivatePkcs8KeyDer::from(signed.signing_key.serialize_der());

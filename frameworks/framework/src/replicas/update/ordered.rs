@@ -32,7 +32,7 @@ impl<'a> Order<'a> {
 
 impl Replicas {
     /// Whether a replica has failed in the current [ordered](Order) update. It keeps its new version, and goes on restarting.
-    pub(crate) fn has_failed(&self, index: u32) -> bool {
+    pub fn has_failed(&self, index: u32) -> bool {
         self.rollout.failed.contains(&index)
     }
 

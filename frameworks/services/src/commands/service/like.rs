@@ -3,10 +3,7 @@
 use std::{convert::Infallible, pin::pin, time::Duration};
 
 use futures_util::future::{Either, select};
-use libprocess::{
-    internal::within,
-    time::{millis, secs},
-};
+use libprocess::time::{millis, secs};
 use mesos_client::{
     commands::{LikeCommand, LikeRequest},
     failure::Failure,

@@ -1,7 +1,7 @@
 //! Takes a stack to another revision: a file, a package, other options, or an earlier revision.
 
 use clap::Args;
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use mesos_client::{
     changes::{self, Report},
     deploy::preview,

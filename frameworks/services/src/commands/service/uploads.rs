@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use mesos_client::{
     failure::Failure,
     plan::{ConsentFlags, Effect, Plan},

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use mesos_client::{
     failure::Failure,
     logs::excerpt,

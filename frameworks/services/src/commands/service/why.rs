@@ -2,7 +2,7 @@
 
 use clap::Args;
 use mesos_client::{failure::Failure, logs::excerpt, output, table::printable};
-use mesos_framework::internal::ROUTE_REASON;
+use mesos_framework::workloads::ROUTE_REASON;
 use serde_json::json;
 
 use super::{

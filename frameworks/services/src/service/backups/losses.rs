@@ -1,7 +1,7 @@
 //! Holds backups back while an instance lacks its data. A backup of the empty volume would be the newest one, so a restore
 //! would take it, and `keep` would remove a good one for it.
 
-use mesos_framework::{internal::ReplicaInternal, prelude::*};
+use mesos_framework::prelude::*;
 
 use crate::service::Service;
 

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use libprocess::internal::collections::Collect;
-use mesos_executors::internal::{
+use libprocess::collections::Collect;
+use mesos_executors::{
     backups::{Action, FORMAT, Manifest, Transfer},
-    requests::Request,
+    command::requests::Request,
 };
 use mesos_framework::{
     prelude::{Step, secs},

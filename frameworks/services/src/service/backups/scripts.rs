@@ -1,6 +1,6 @@
 //! The scripts that archive a volume, and that restore one. They run in the sandbox with `set -e`, also in BusyBox.
 
-use mesos_executors::internal::backups::STAGING_DIRECTORY as STAGING;
+use mesos_executors::backups::STAGING_DIRECTORY as STAGING;
 use mesos_framework::replicas::VOLUME_PATH as VOLUME;
 
 /// A directory of links to the sandbox's files, in which the volume's name leads to the staging directory.

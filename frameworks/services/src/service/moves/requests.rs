@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
-use mesos_executors::internal::{
+use mesos_executors::{
+    command::requests::{Reply, Request},
     moves::{Action, Endpoint, Listening, VolumeCopy},
-    requests::{Reply, Request},
 };
 use mesos_framework::{
-    internal::Dismissal,
     prelude::*,
-    replicas::{Run, VOLUME_PATH},
+    replicas::{Dismissal, Run, VOLUME_PATH},
 };
 
 use super::{Move, Stage};

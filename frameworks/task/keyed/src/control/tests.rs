@@ -5,7 +5,7 @@ use libprocess::{
     testing::{Sim, seeds, simulate},
 };
 use libprocess_keyed::{Config, Keyed};
-use mesos_protocol::internal::task_nodes::keyed::{BACKUP_REQUEST_FILE, CHECK_REQUEST_FILE};
+use mesos_protocol::messages::task_nodes::keyed::{BACKUP_REQUEST_FILE, CHECK_REQUEST_FILE};
 
 use super::*;
 use crate::program::start_instance;
@@ -110,7 +110,7 @@ fn revision_that_cannot_read_the_volume_is_reported() {
         stored.insert("idle events".to_owned(), 2);
         assert_eq!(open().await.last_outdated(&stored), Some((5, "idle events of version 2".to_owned())));
 
-        stored.insert("idle events".to_owned(), libprocess_keyed::internal::DELETED);
+        stored.insert("idle events".to_owned(), libprocess_keyed::data_versions::DELETED);
         assert_eq!(open().await.last_outdated(&stored), Some((5, "a record that the idle events were deleted".to_owned())));
 
         // As release 0.4.0 leaves a volume.

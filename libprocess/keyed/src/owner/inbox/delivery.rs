@@ -5,10 +5,10 @@
 use std::{sync::Arc, time::Duration};
 
 use libprocess::{
-    internal::hosted::{Hosted, with_span},
+    hosted::{Hosted, with_span},
     prelude::*,
 };
-use libprocess_raft::internal::table::ScanLimit;
+use libprocess_raft::table::ScanLimit;
 
 use super::{Inbox, Recipient, Stage};
 use crate::{

@@ -5,7 +5,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use libprocess::{internal::hosted::Hosted, prelude::*};
+use libprocess::{hosted::Hosted, prelude::*};
 
 use super::{
     Inbox,

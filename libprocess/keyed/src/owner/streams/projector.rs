@@ -2,11 +2,8 @@
 
 use std::{convert::Infallible, ops::Range, sync::Arc, time::Duration};
 
-use libprocess::{
-    internal::{backoff::doubled, within},
-    prelude::*,
-};
-use libprocess_raft::internal::table::{ScanLimit, key_after};
+use libprocess::{backoff::doubled, prelude::*};
+use libprocess_raft::table::{ScanLimit, key_after};
 
 use super::{Signals, Worker};
 use crate::{
@@ -214,7 +211,7 @@ impl Worker {
     }
 
     async fn with_timeout<T>(&self, call: impl Future<Output = Result<T, ProjectionError>>) -> Result<T, ProjectionError> {
-        within(&self.tenure.node, BATCH_TIMEOUT, call).await.unwrap_or(Err(ProjectionError::TimedOut(BATCH_TIMEOUT)))
+        self.tenure.node.within(BATCH_TIMEOUT, call).await.unwrap_or(Err(ProjectionError::TimedOut(BATCH_TIMEOUT)))
     }
 
     fn report_failure(

@@ -2,8 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
-use libprocess::{WireType, internal::within, prelude::*, wire::internal::WireTypeInternal};
-use libprocess_raft::internal::table::ScanLimit;
+use libprocess::{WireType, prelude::*};
+use libprocess_raft::table::ScanLimit;
 use serde_bytes::ByteBuf;
 
 use crate::{
@@ -96,7 +96,7 @@ impl Tenure {
                 page = self.read_current_page(key, request, FOLLOWER_PAGE_BYTES).await?;
             }
             let time_left = deadline.saturating_sub(self.node.clock().now());
-            if page.gap.is_some() || !page.items.is_empty() || within(&self.node, time_left, changed).await.is_none() {
+            if page.gap.is_some() || !page.items.is_empty() || self.node.within(time_left, changed).await.is_none() {
                 return Ok(page);
             }
         }

@@ -3,7 +3,7 @@
 use std::{ops::Range, time::Duration};
 
 use libprocess::prelude::*;
-use libprocess_raft::internal::table::{ScanLimit, key_after};
+use libprocess_raft::table::{ScanLimit, key_after};
 
 use super::Worker;
 use crate::{

@@ -3,7 +3,7 @@
 use std::{ops::Range, sync::Arc};
 
 use libprocess::WireType;
-use libprocess_raft::internal::table::RowChange;
+use libprocess_raft::table::RowChange;
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::{Batch, Operation, Overwrite, ROW_OVERHEAD};

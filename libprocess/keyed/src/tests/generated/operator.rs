@@ -3,7 +3,6 @@
 use std::path::{Path, PathBuf};
 
 use futures_util::FutureExt;
-use libprocess::internal::NodeInternal;
 
 use super::{
     model::Outcome,

@@ -2,10 +2,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use libprocess_wire::{
-    Dropped, Subject, dropping_because,
-    internal::{JsonReply, layout::Method, with_json_reply},
-};
+use libprocess_wire::{Dropped, JsonReply, Subject, dropping_because, layout::Method, with_json_reply};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use serde_path_to_error::Segment;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use libprocess_wire::{address::escape, internal::layout::Method};
+use libprocess_wire::{address::escape, layout::Method};
 use serde_json::{Map, Value, json};
 
 use super::{DEFAULT_TIMEOUT, MAX_TIMEOUT, Target};

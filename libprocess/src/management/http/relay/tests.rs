@@ -9,8 +9,7 @@ use tokio::{net::UdpSocket, time::timeout};
 
 use super::sessions::*;
 use crate::{
-    Node, Role,
-    internal::{ClientPath, HANG_TIMEOUT, MasterAddress, RELAYING_MASTER, is_virtual},
+    ClientPath, MasterAddress, Node, RELAYING_MASTER, Role, is_virtual,
     management::{
         http::{BoxedFuture, Credential, Request, gateway::Gateway},
         identity::{ClusterAuthority, JoinToken, LoginError},
@@ -19,6 +18,7 @@ use crate::{
         keys::ClusterKey,
         relay::{tunnel::Tunnel, *},
     },
+    testing::HANG_TIMEOUT,
     time::hours,
 };
 

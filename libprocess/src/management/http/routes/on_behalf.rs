@@ -25,7 +25,8 @@ impl Request {
     /// Lets a master call an [`Access::Operate`] route for an administrator that it has authenticated. The master gains no
     /// right by this, because it can issue an operator's certificate.
     #[must_use]
-    pub(crate) fn for_administrator(mut self, caller: &Request) -> Request {
+    #[doc(hidden)]
+    pub fn for_administrator(mut self, caller: &Request) -> Request {
         self.headers.insert(FOR_ADMINISTRATOR.to_owned(), String::new());
         // The role and principal count only on the master's own node. Another node sets them from the connection.
         Request { role: Some(Role::Master), principal: caller.principal.clone(), ..self }.on_behalf_of(caller)

@@ -8,10 +8,7 @@ use std::{
     },
 };
 
-use libprocess_wire::{
-    AskError, Incarnation, Name,
-    internal::{WireTypeInternal, layout::LayoutError},
-};
+use libprocess_wire::{AskError, Incarnation, Name, layout::LayoutError};
 use parking_lot::Mutex;
 
 use super::{super::credit::Account, delivery::Item, layouts::PeerLayout};

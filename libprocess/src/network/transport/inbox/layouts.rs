@@ -4,10 +4,7 @@ use std::{net::SocketAddr, sync::Arc};
 
 use libprocess_wire::{
     WireType,
-    internal::{
-        WireTypeInternal,
-        layout::{Layout, LayoutError},
-    },
+    layout::{Layout, LayoutError},
 };
 use parking_lot::Mutex;
 

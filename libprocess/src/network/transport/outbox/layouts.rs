@@ -1,6 +1,6 @@
 //! Declares the layout of each message type once on a link, before the first channel that uses it.
 
-use libprocess_wire::{Protocol, WireType, internal::WireTypeInternal};
+use libprocess_wire::{Protocol, WireType};
 
 use super::super::frame::{self, Control, LAYOUTS};
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use libprocess_wire::{Address, AskError, Incarnation, Reply, internal::WireTypeInternal};
+use libprocess_wire::{Address, AskError, Incarnation, Reply};
 use parking_lot::MutexGuard;
 
 use super::{

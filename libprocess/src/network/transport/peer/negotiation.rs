@@ -16,7 +16,7 @@ use std::{
     task::{Context, Poll, Waker},
 };
 
-use libprocess_wire::{Address, AskError, Protocol, Reply, WireType, internal::WireTypeInternal};
+use libprocess_wire::{Address, AskError, Protocol, Reply, WireType};
 use parking_lot::Mutex;
 
 use super::{

@@ -1,10 +1,6 @@
 //! An encoded message that may have to be converted for an older peer.
 
-use libprocess_wire::{
-    Address, AskError, Name, WireType,
-    internal::{Down, Unconverted, WireTypeInternal},
-    with_scope,
-};
+use libprocess_wire::{Address, AskError, Down, Name, Unconverted, WireType, with_scope};
 
 use super::{
     super::outbox::{MessageType, describe_unsent},

@@ -121,7 +121,8 @@ impl Relayed {
 
 impl Node {
     /// The master that relays for this client, and the leader that it has named.
-    pub(crate) async fn relay_masters(&self) -> io::Result<Vec<SocketAddr>> {
+    #[doc(hidden)]
+    pub async fn relay_masters(&self) -> io::Result<Vec<SocketAddr>> {
         let relayed = self.core.identity.get().and_then(|identity| identity.quic.get()?.relayed.clone());
         let relayed =
             relayed.ok_or_else(|| io::Error::other("this program cannot use a URL; name the masters as HOST:PORT"))?;
@@ -130,7 +131,8 @@ impl Node {
     }
 
     /// Whether the connection to this peer goes through a relay.
-    pub(crate) fn is_relayed(&self, peer: SocketAddr) -> bool {
+    #[doc(hidden)]
+    pub fn is_relayed(&self, peer: SocketAddr) -> bool {
         let peers = crate::network::transport::connections::peers(&self.core);
         peers.iter().filter(|known| known.address == peer).filter_map(|known| known.link()).any(|link| link.is_relayed())
     }

@@ -2,8 +2,6 @@
 
 use std::fmt::Debug;
 
-use libprocess_wire::internal::WireTypeInternal;
-
 use super::{super::frame, *};
 use crate::{
     Conversions,

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::*;
 use crate::{
-    internal::SharedThread,
+    SharedThread,
     network::transport::{connections::peers, frame::INTERVALS},
     testing::{seeds, simulate},
 };

@@ -6,7 +6,7 @@ use futures_util::{StreamExt, future::join_all, stream};
 
 use super::*;
 use crate::{
-    internal::SharedThread,
+    SharedThread,
     network::transport::{carrier::DialError, connections::peers, handshake, network::SECONDARY_DIALS_MAX, peer::Peer},
     runtime::engine::{Job, Worker},
 };

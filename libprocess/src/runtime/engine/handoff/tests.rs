@@ -5,9 +5,9 @@ use std::sync::{
 
 use super::*;
 use crate::{
-    internal::HANG_TIMEOUT,
     prelude::*,
     runtime::engine::{ClockSource, Runnable},
+    testing::HANG_TIMEOUT,
 };
 
 /// A run queue entry that advances the clock, and may hand off to other entries.

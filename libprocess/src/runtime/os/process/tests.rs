@@ -8,7 +8,7 @@ use std::{
 };
 
 use super::*;
-use crate::internal::HANG_TIMEOUT;
+use crate::testing::HANG_TIMEOUT;
 
 fn sh(script: &str) -> Launch {
     Launch::new("/bin/sh").arg("-c").arg(script).env("PATH", "/usr/local/bin:/usr/bin:/bin")

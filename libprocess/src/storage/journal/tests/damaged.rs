@@ -63,7 +63,7 @@ async fn contents_tell_what_an_actor_would_take_in_and_what_a_crash_or_damage_le
     for n in [1, 2, 300] {
         deposit(&account, n).await;
     }
-    node.shut_down(crate::internal::HANG_TIMEOUT).await;
+    node.shut_down(crate::testing::HANG_TIMEOUT).await;
     let read = contents::read(&path).unwrap();
     assert_eq!((read.segments.len(), read.segments[0].batches, read.segments[0].rest.as_deref()), (1, 3, None));
     let [history] = read.histories.as_slice() else { panic!("{:?}", read.histories) };

@@ -9,13 +9,12 @@ use std::{
 };
 
 use libprocess::prelude::*;
-use mesos_detector::internal::DetectorInternal;
-use mesos_detector::internal::LeaderCheck;
+use mesos_detector::LeaderCheck;
 use mesos_protocol::{
     container::ContainerStatus,
     ids::{ClusterId, ContainerId, Term},
-    internal::Invitation,
     messages::{
+        Invitation,
         master_agent::{ToAgent, ToMaster},
         operations,
     },
@@ -200,7 +199,7 @@ impl Agent {
     async fn on_found(&mut self, found: Option<SocketAddr>, ctx: &mut Context<Self>) {
         if let Some(leader) = found.filter(|leader| self.leader_node().is_some_and(|former| former != *leader)) {
             self.disconnect(ctx);
-            mesos_access::internal::leader_changed(&ctx.node(), leader);
+            mesos_access::follower::leader_changed(&ctx.node(), leader);
         }
         if self.monitor.is_some() {
             return;

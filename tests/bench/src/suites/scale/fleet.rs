@@ -13,13 +13,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use libprocess::{
-    internal::{BuilderInternal, SharedThread},
-    keys::ClusterKey,
-    metrics::Counter,
-    os::blocking::wait,
-    prelude::*,
-};
+use libprocess::{SharedThread, keys::ClusterKey, metrics::Counter, os::blocking::wait, prelude::*};
 use mesos_access::{follower, security::Security};
 use mesos_detector::Detector;
 use mesos_protocol::framework::FrameworkInfo;

@@ -5,8 +5,8 @@ use std::{net::SocketAddr, time::Duration};
 use libprocess::prelude::*;
 use mesos_protocol::{
     ids::AgentId,
-    internal::usage::{ACTOR, Account, Amounts, HOUR, Report, Row, Submit},
     roles::Role,
+    usage::{ACTOR, Account, Amounts, HOUR, Report, Row, Submit},
 };
 
 use super::{SHARED_NODES, TASKS_PER_AGENT, site::Site};

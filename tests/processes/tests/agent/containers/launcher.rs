@@ -4,12 +4,9 @@ use blocking::wait;
 use libprocess::{Node, Pid, Reply, wire::Answer};
 use mesos_containerizer::{
     ContainerConfig, ContainerError, ContainerFlags, ContainerIo, ContainerLaunch, ContainerOutput, ContainerSpec, Ended,
-    ExecutorProgram, Launcher, ProcessLauncher, Sandbox,
-    internal::{
-        Order,
-        actors::{self, Command as Request},
-        host::Host,
-    },
+    ExecutorProgram, Launcher, Order, ProcessLauncher, Sandbox,
+    actors::{self, Command as Request},
+    host::Host,
 };
 use mesos_protocol::{
     container::Volume,

@@ -1,7 +1,7 @@
 //! Limits on memory, CPU, processes, disk and logs.
 
 use mesos_protocol::{
-    internal::labels::TaskLabel,
+    labels::TaskLabel,
     resources::{Name, ResourceLimits, Resources},
 };
 

@@ -1,10 +1,6 @@
 //! Renewal, revocation and key rotation.
 
-use libprocess::{
-    AskError,
-    http::Request,
-    internal::{NodeInternal, conditions::Kind},
-};
+use libprocess::{AskError, conditions::Kind, http::Request};
 
 use super::*;
 

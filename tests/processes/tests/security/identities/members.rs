@@ -4,7 +4,7 @@ use libprocess::http::{Credential, Request};
 use mesos_access::{messages::check_password, passwords::Refusal};
 use mesos_driver::state::{Error, Store};
 use mesos_protocol::{
-    internal::labels::FrameworkLabel,
+    labels::FrameworkLabel,
     messages::master_scheduler::{ToMaster, ToScheduler},
     prelude::{FrameworkId, FrameworkInfo},
 };

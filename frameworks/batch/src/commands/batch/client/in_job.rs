@@ -9,7 +9,7 @@ use libprocess::{
     time::millis,
 };
 use mesos_client::failure::Failure;
-use mesos_executors::internal::batch::calls::{self, Call, CallError};
+use mesos_executors::batch::calls::{self, Call, CallError};
 
 const RETRY_DELAY: Duration = millis(250);
 

@@ -3,7 +3,7 @@
 use std::{cell::Cell, net::SocketAddr, time::Duration};
 
 use libprocess::time::millis;
-use mesos_executors::internal::batch::{
+use mesos_executors::batch::{
     collected::{Download, DownloadError, Entry, ITEM_DIRECTORIES, OMISSIONS_INDEX, Part, Source, Target, is_executors_own},
     inputs::ReadError,
 };
@@ -77,7 +77,7 @@ impl<'a> AgentFiles<'a> {
     async fn list(&self, directory: &str) -> Result<Option<Vec<Listed>>, DownloadError> {
         let browse = async |agent, path: &str| match mesos_client::tail::browse(self.client.node(), agent, path).await {
             Err(error) if error.status() == 404 => Ok(None),
-            listing => Ok(mesos_driver::internal::exact_from_value(&listing?)?),
+            listing => Ok(mesos_driver::json::exact_from_value(&listing?)?),
         };
         self.request(directory, browse).await.map_err(DownloadError::Source)
     }

@@ -275,7 +275,8 @@ fn merge(directives: &Directives, given: &Options) -> Result<Options, String> {
 fn apply(spec: &mut JobSpec, option: &options::Known, value: &str) -> Result<bool, String> {
     match (option.name, option.support) {
         ("begin", _) => {
-            let time = dates::parse(value, &jiff::ZonedDateTime::now(), dates::Tense::Future).map_err(|error| error.to_string())?;
+            let time =
+                dates::parse(value, &jiff::ZonedDateTime::now(), dates::Tense::Future).map_err(|error| error.to_string())?;
             spec.not_before = (value != "now").then_some(time.max(0.0));
         }
         ("partition", _) if value == PARTITION => {}

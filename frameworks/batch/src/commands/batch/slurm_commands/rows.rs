@@ -148,7 +148,9 @@ pub(super) fn now() -> f64 {
 /// In the local time zone. `otherwise` stands for an unknown time.
 pub(super) fn date(seconds: Option<f64>, otherwise: &str) -> String {
     let time = seconds.and_then(|seconds| Timestamp::from_second(seconds as i64).ok());
-    time.map_or(otherwise.to_owned(), |time| time.to_zoned_datetime(TimeZone::system()).strftime("%Y-%m-%dT%H:%M:%S").to_string())
+    time.map_or(otherwise.to_owned(), |time| {
+        time.to_zoned_datetime(TimeZone::system()).strftime("%Y-%m-%dT%H:%M:%S").to_string()
+    })
 }
 
 /// `[DAYS-]HH:MM:SS`

@@ -3,7 +3,7 @@
 use std::{rc::Rc, str::FromStr};
 
 use clap::Args;
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use mesos_client::failure::Failure;
 
 use super::{

@@ -15,7 +15,7 @@ use mesos_client::{
     output,
     signals::{self, Inbox},
 };
-use mesos_executors::internal::batch::output::Stream;
+use mesos_executors::batch::output::Stream;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::parse;

@@ -10,7 +10,7 @@ use std::{
 };
 
 use clap::{ArgMatches, Args, Command, FromArgMatches, parser::ValueSource};
-use libprocess::internal::collections::Collect;
+use libprocess::collections::Collect;
 use mesos_client::failure::Failure;
 use mesos_client::stdin::{self, Stdin};
 use mesos_protocol::units::parse_duration;

@@ -1,5 +1,0 @@
-//! What only the other crates of this workspace may use. It can change in any release.
-
-pub mod session {
-    pub use crate::session::*;
-}
