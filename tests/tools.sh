@@ -84,7 +84,7 @@ need_maven() { # name, GROUP:ARTIFACT:VERSION[:TYPE[:CLASSIFIER]]...
     echo "$*" >"$prefix/installed"
 }
 
-# Downloads what an agent needs to install one program, for tests/catalogue/mirror.py. Fails with status 2 without micromamba.
+# Downloads what an agent needs to install one program, for tests/systems/catalogue/mirror.py. Fails with status 2 without micromamba.
 need_mirror() { # 'CONDA SPECS', 'MAVEN COORDINATES'
     local name packages artifacts
     name=mirror-$(sha256sum <<<"$*" | cut -c -16)
@@ -261,12 +261,14 @@ cluster_test() { # DIRECTORY/NAME, Python interpreter (default: python3)
         return
     fi
     # These go last on the module path, so that a test such as dask.py does not hide the library of the same name.
-    local start='import runpy, sys; sys.path += ["tests/catalogue", "tests/java", "tests/manual"]; runpy.run_path(sys.argv[1], run_name="__main__")'
+    local start='import runpy, sys; sys.path += ["tests/systems/catalogue", "tests/java", "tests/manual"]; runpy.run_path(sys.argv[1], run_name="__main__")'
+    local script=tests/$1.py
+    [[ $1 != catalogue/* ]] || script=tests/systems/$1.py
     CONFORMANCE_PROGRAM=${CONFORMANCE_PROGRAM:-$target/debug/mesos} timeout --foreground --signal KILL "${time_limit:-3600}" \
-        "${isolated[@]}" "${2:-python3}" -B -P -c "$start" "tests/$1.py"
+        "${isolated[@]}" "${2:-python3}" -B -P -c "$start" "$script"
 }
 
-# What tests/catalogue/public_site.py runs.
+# What tests/systems/catalogue/public_site.py runs.
 need_public_site() {
     need_debian nsenter=util-linux curl=curl openssl=openssl nft=nftables nginx=nginx-light
 }

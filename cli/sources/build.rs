@@ -13,7 +13,7 @@ use toml_edit::DocumentMut;
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
 /// All other libraries are dependencies of these.
-const ROOTS: [&str; 2] = ["frameworks/task/keyed", "tests/kit"];
+const ROOTS: [&str; 2] = ["sdk/keyed", "sdk/kit"];
 /// Doc comments include some of the examples.
 const PARTS_OF_A_LIBRARY: [&str; 5] = ["README.md", "docs", "examples", "src", "ui"];
 const OTHER_FILES: [&str; 18] = [
@@ -29,11 +29,11 @@ const OTHER_FILES: [&str; 18] = [
     "docs/typed-tasks.md",
     "docs/writing-a-framework.md",
     "docs/your-actors.md",
-    "frameworks/framework/examples/queue.rs",
-    "frameworks/framework/examples/search",
-    "frameworks/task/examples/ping",
-    "frameworks/task/keyed/examples/bank",
-    "protocol/module/examples/site",
+    "examples/queue.rs",
+    "examples/search",
+    "examples/ping",
+    "examples/bank",
+    "examples/site",
     "tests/simulated/tests/contract/queue.rs",
 ];
 /// In a directory. This leaves out test data, and what editors and file managers leave behind.

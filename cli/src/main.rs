@@ -45,7 +45,7 @@ use std::{ffi::OsString, process::ExitCode};
 
 use mesos_client::{failure, identity, output, remote, rest, signals, table, tail, upload, workloads};
 // It has no code, but selects the features of libraries.
-use mesos_features as _;
+use mesos_workspace_hack as _;
 
 fn main() -> ExitCode {
     mesos_memory::settle();
@@ -63,8 +63,8 @@ fn main() -> ExitCode {
         eprintln!("warning: cannot raise the open files limit: {error}");
     }
     match first.as_ref().and_then(|word| word.to_str()) {
-        Some("fetcher") => return mesos_fetcher::main(),
-        Some("installer") => return mesos_fetcher::programs::main(),
+        Some("fetcher") => return mesos_download::main(),
+        Some("installer") => return mesos_download::programs::main(),
         Some("puller") => return mesos_images::main(),
         _ => {}
     }

@@ -17,7 +17,7 @@ use std::{
 };
 
 use libprocess::{Node, collections::Collect, os::blocking};
-use mesos_fetcher::objects::{Keys, S3, SettingNames, Store, Target, parse_location};
+use mesos_download::objects::{Keys, S3, SettingNames, Store, Target, parse_location};
 use serde::{Deserialize, Serialize};
 
 use self::parts::Part;

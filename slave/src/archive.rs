@@ -23,7 +23,7 @@ use std::{
 
 use libprocess::prelude::*;
 use mesos_containerizer::{host::Host, log_spool::LogSpool};
-use mesos_fetcher::objects::Store;
+use mesos_download::objects::Store;
 
 pub(crate) use self::flags::ArchiveFlags;
 use self::manifest::Manifest;

@@ -20,11 +20,9 @@ GUIDES = [
     "shop",
     "typed-tasks",
 ]
-README_EXAMPLE = "frameworks/task/examples/ping/counter.rs"
+README_EXAMPLE = "examples/ping/counter.rs"
 SOURCES = [
-    "frameworks/task/examples/*/*.rs",
-    "frameworks/task/keyed/examples/*/*.rs",
-    "frameworks/framework/examples/**/*.rs",
+    "examples/**/*.rs",
     "tests/bank/src/*.rs",
 ]
 

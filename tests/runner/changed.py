@@ -104,7 +104,7 @@ def select_framework(selection: Selection, name: str) -> None:
     for file in (ROOT / "tests/ui").glob("*.js"):
         if mentions(file, words):
             select_browser_file(selection, file.name)
-    catalogue = (ROOT / "tests/catalogue" / f"{test}.py" for test in ["cluster", "frameworks", "redis", "zookeeper"])
+    catalogue = (ROOT / "tests/systems/catalogue" / f"{test}.py" for test in ["cluster", "frameworks", "redis", "zookeeper"])
     if any(mentions(file, words) for file in catalogue):
         selection.steps.add("catalogue")
 
@@ -121,7 +121,7 @@ def select_path(selection: Selection, path: str) -> None:
     match path.split("/"):
         case ["frameworks", name, *_] if name in FRAMEWORKS:
             select_framework(selection, name)
-        case ["frameworks", "libmesos", *_]:
+        case ["sdk", "java", *_]:
             selection.steps |= RUST_CHECKS | {"java"}
             selection.rust_tests.add(GENERAL_TESTS)
         case ["docs" | "tests", "alerts.yaml"]:
@@ -137,7 +137,7 @@ def select_path(selection: Selection, path: str) -> None:
             select_mentions(selection, re.escape(Path(path).name))
         case ["tests", "ui", *_, name]:
             select_browser_file(selection, name)
-        case ["tests", "catalogue" | "java", *_]:
+        case ["tests", "systems", "catalogue", *_] | ["tests", "java", *_]:
             selection.steps |= {"python", "catalogue", "java", "ports"}
         case ["tests", "processes" | "simulated" as suite, "tests", module, *_]:
             selection.steps |= RUST_CHECKS

@@ -8,7 +8,7 @@ import flaky
 
 class Changed(unittest.TestCase):
     def test_shared_and_unknown_files_select_everything(self):
-        libraries = ["libprocess/src/lib.rs", "frameworks/daemon/src/lib.rs", "frameworks/framework/src/lib.rs"]
+        libraries = ["libprocess/src/lib.rs", "common/daemon/src/lib.rs", "sdk/framework/src/lib.rs"]
         for path in [*libraries, "Cargo.lock", "tests/run", "new"]:
             self.assertEqual(changed.select(["docs/aurora.md", path]).lines(), ["all"])
 

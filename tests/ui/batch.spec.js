@@ -165,7 +165,7 @@ test("the form uploads many lines in parts", async ({ page, batch }) => {
 
 test("the default page shows the queue and the tasks", async ({ page, batch }) => {
   // The page needs only /framework, which every framework on the library serves.
-  const path = join(REPOSITORY, "frameworks/framework/ui/framework/main.js");
+  const path = join(REPOSITORY, "sdk/framework/ui/framework/main.js");
   await page.route("**/ui/batch/main.js", (route) => route.fulfill({ path }));
   const jobs = [await submit(batch, { command: "true", cpus: 64 }), await submit(batch, { command: "sleep 600" })];
   await page.goto(batch);

@@ -1,4 +1,4 @@
-// Tabs with the page of the example `chat`, for tests/catalogue/chat.py.
+// Tabs with the page of the example `chat`, for tests/systems/catalogue/chat.py.
 // Each line of the input is a command, as the JSON array [command, tab, argument]. Each line of the output is its result.
 
 import { chromium } from "@playwright/test";

@@ -1,4 +1,4 @@
-// Uses the web UI through a proxy, for tests/catalogue/remote_access.py. Arguments: the URL, a user and the password.
+// Uses the web UI through a proxy, for tests/systems/catalogue/remote_access.py. Arguments: the URL, a user and the password.
 
 import { chromium, expect as expectSoon } from "@playwright/test";
 

@@ -24,11 +24,11 @@ Examples:
   mesos new framework render --source ~/src/mesos";
 
 /// Paths in the sources.
-const ACTORS_EXAMPLE: &str = "frameworks/task/examples/ping";
-const KEYED_EXAMPLE: &str = "frameworks/task/keyed/examples/bank";
-const MODULE_EXAMPLE: &str = "protocol/module/examples/site";
-const SEARCH_EXAMPLE: &str = "frameworks/framework/examples/search";
-const QUEUE_EXAMPLE: &str = "frameworks/framework/examples/queue.rs";
+const ACTORS_EXAMPLE: &str = "examples/ping";
+const KEYED_EXAMPLE: &str = "examples/bank";
+const MODULE_EXAMPLE: &str = "examples/site";
+const SEARCH_EXAMPLE: &str = "examples/search";
+const QUEUE_EXAMPLE: &str = "examples/queue.rs";
 const QUEUE_TESTS: &str = "tests/simulated/tests/contract/queue.rs";
 
 const MAX_FRAMEWORK_NAME: usize = 40;
@@ -167,13 +167,13 @@ fn task_manifest(name: &str, library: &str, directory: &str, sources: &Sources) 
 
 fn actor_files(name: &str, sources: &Sources) -> Result<Files, Failure> {
     let mut files = vec![
-        ("Cargo.toml".to_owned(), task_manifest(name, "mesos-task", "frameworks/task", sources)?),
+        ("Cargo.toml".to_owned(), task_manifest(name, "mesos-task", "sdk/task", sources)?),
         ("README.md".to_owned(), include_str!("new/actors/README.md.in").replace("{name}", name)),
         (format!("{name}.yaml"), include_str!("new/actors/stack.yaml.in").replace("{name}", name)),
         (".gitignore".to_owned(), "/journal\n/target\n".to_owned()),
     ];
     for file in ["main.rs", "counter.rs", "pinger.rs", "client.rs", "tests.rs", "request.layout"] {
-        let mut text = sources.read(&format!("{ACTORS_EXAMPLE}/{file}"))?.replace("/examples/ping/", "/src/");
+        let mut text = sources.read(&format!("{ACTORS_EXAMPLE}/{file}"))?.replace("/../../examples/ping/", "/src/");
         for wire_type in ["peers", "request"] {
             text = text.replace(&format!("ping.{wire_type}"), &format!("{name}.{wire_type}"));
         }
@@ -187,13 +187,13 @@ fn keyed_files(name: &str, sources: &Sources) -> Result<Files, Failure> {
         return Err(reserved("a task's volume", name));
     }
     let mut files = vec![
-        ("Cargo.toml".to_owned(), task_manifest(name, "mesos-keyed", "frameworks/task/keyed", sources)?),
+        ("Cargo.toml".to_owned(), task_manifest(name, "mesos-keyed", "sdk/keyed", sources)?),
         ("README.md".to_owned(), include_str!("new/keyed/README.md.in").replace("{name}", name)),
         (format!("{name}.yaml"), include_str!("new/keyed/stack.yaml.in").replace("{name}", name)),
         (".gitignore".to_owned(), "/journal\n/keyed\n/target\n".to_owned()),
     ];
     for file in ["main.rs", "account.rs", "client.rs", "tests.rs", "event.layout", "message.layout"] {
-        let mut text = sources.read(&format!("{KEYED_EXAMPLE}/{file}"))?.replace("/examples/bank/", "/src/");
+        let mut text = sources.read(&format!("{KEYED_EXAMPLE}/{file}"))?.replace("/../../examples/bank/", "/src/");
         for wire_type in ["event", "message"] {
             text = text.replace(&format!("bank.{wire_type}"), &format!("{name}.{wire_type}"));
         }
@@ -208,7 +208,7 @@ fn module_files(name: &str, sources: &Sources) -> Result<Files, Failure> {
         include_str!("new/module/Cargo.toml.in"),
         name = name,
         libprocess = sources.dependency("libprocess"),
-        module = sources.dependency("protocol/module"),
+        module = sources.dependency("common/module"),
     );
     let mut files = vec![
         ("Cargo.toml".to_owned(), manifest),
@@ -257,8 +257,8 @@ fn framework_files(name: &str, readme: &str, sources: &Sources) -> Result<Files,
         include_str!("new/framework/Cargo.toml.in"),
         name = name,
         libprocess = sources.dependency("libprocess"),
-        framework = sources.dependency("frameworks/framework"),
-        kit = sources.dependency("tests/kit"),
+        framework = sources.dependency("sdk/framework"),
+        kit = sources.dependency("sdk/kit"),
     );
     let files =
         [("Cargo.toml", manifest), ("README.md", readme.replace("{name}", name)), (".gitignore", "/target\n".to_owned())];
@@ -293,7 +293,7 @@ fn create(directory: &Path, files: &Files) -> Result<(), Failure> {
     }
     write_files(directory, files).map_err(|error| {
         for name in files.iter().filter_map(|(path, _)| path.split('/').next()) {
-            let _ = mesos_fetcher::paths::remove(&directory.join(name));
+            let _ = mesos_download::paths::remove(&directory.join(name));
         }
         let _ = fs::remove_dir(directory);
         Failure::new(format!("cannot write to {shown}: {error}"))

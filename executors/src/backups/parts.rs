@@ -10,7 +10,7 @@ use libprocess::os::{
     blocking,
     process::{Launch, Output, describe_status},
 };
-use mesos_fetcher::objects::{OBJECT_MAX, Store};
+use mesos_download::objects::{OBJECT_MAX, Store};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 

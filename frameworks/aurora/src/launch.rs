@@ -144,7 +144,7 @@ pub(crate) fn task(
         shell: false,
         user: Some(config.job.role.clone()),
         environment: Vec::new(),
-        uris: config.mesos_fetcher_uris.iter().map(uri).collect(),
+        uris: config.mesos_download_uris.iter().map(uri).collect(),
     };
     let mut draft = match (&config.executor_config, container(config)?) {
         (Some(executor), container) => {

@@ -122,7 +122,7 @@ fn task(config: &mut TaskConfig) -> Result<(), String> {
         name("the port name", port)?;
     }
 
-    require(config.mesos_fetcher_uris.iter().all(|uri| !uri.value.is_empty()), "each of mesosFetcherUris needs a value")?;
+    require(config.mesos_download_uris.iter().all(|uri| !uri.value.is_empty()), "each of mesosFetcherUris needs a value")?;
     config.container.get_or_insert(Container::Mesos(MesosContainer::default()));
     config.executor_config.take_if(|executor| executor.name.is_empty() && executor.data.is_empty());
     executor(config)?;

@@ -5,7 +5,7 @@ pub(crate) mod status;
 mod task;
 
 use libprocess::collections::Collect;
-use mesos_fetcher::programs::Request;
+use mesos_download::programs::Request;
 use minijinja::Value;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -111,7 +111,7 @@ impl Streams {
     }
 }
 
-/// Returns a socket with a pipe's content. The agent's shared threads must not read the pipe; see [`mesos_fetcher::pipe`].
+/// Returns a socket with a pipe's content. The agent's shared threads must not read the pipe; see [`mesos_download::pipe`].
 fn relay(pipe: PipeReader) -> io::Result<OwnedFd> {
     let (reader, writer) = UnixStream::pair()?;
     std::thread::Builder::new().name("session-output".into()).spawn(move || forward::copy(pipe, writer))?;

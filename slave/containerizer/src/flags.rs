@@ -143,7 +143,7 @@ pub struct ContainerFlags {
     pub(crate) gpus: crate::gpu::GpuFlags,
 
     #[command(flatten)]
-    pub(crate) fetcher: mesos_fetcher::FetcherFlags,
+    pub(crate) fetcher: mesos_download::FetcherFlags,
 
     #[command(flatten)]
     pub(crate) images: mesos_images::ImageFlags,

@@ -160,7 +160,7 @@ impl Instance for Monitor {
     }
 
     fn installation(&self) -> Option<String> {
-        self.installation.lock().as_ref().map(mesos_fetcher::Progress::describe)
+        self.installation.lock().as_ref().map(mesos_download::Progress::describe)
     }
 
     fn privileges(&self) -> Option<Privileges> {

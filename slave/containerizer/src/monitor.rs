@@ -59,7 +59,7 @@ pub(crate) struct Monitor {
     pub(crate) reports: watch::Sender<Reports>,
     pub(crate) destroy: Notify,
     /// Set while its program is being installed.
-    pub(crate) installation: parking_lot::Mutex<Option<mesos_fetcher::Progress>>,
+    pub(crate) installation: parking_lot::Mutex<Option<mesos_download::Progress>>,
 }
 
 impl From<Exited> for Outcome {

@@ -12,7 +12,7 @@ use std::{
     path::PathBuf,
 };
 
-use mesos_fetcher::pipe::Reader;
+use mesos_download::pipe::Reader;
 use mesos_protocol::container::TtyInfo;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 

@@ -267,11 +267,11 @@ impl Preparation {
             let download = |progress| {
                 let (work_dir, uri, sandbox, user) = (monitor.work_dir.clone(), uri.clone(), sandbox.clone(), user.clone());
                 let role = monitor.executor_role(&self.plan.layout);
-                let uploads = role.map(|role| mesos_fetcher::UploadAccess { node: transfers.node.clone(), role });
+                let uploads = role.map(|role| mesos_download::UploadAccess { node: transfers.node.clone(), role });
                 let keys = keys.clone();
                 async move { work_dir.fetcher.download(&uri, &sandbox, user.as_ref(), uploads.as_ref(), keys, &progress).await }
             };
-            transfers.run(Subject::File, &mesos_fetcher::display_uri(uri), download).await?;
+            transfers.run(Subject::File, &mesos_download::display_uri(uri), download).await?;
         }
         monitor.work_dir.fetcher.count_success(&self.order.spec.uris);
         Ok(())
@@ -417,7 +417,7 @@ impl Preparation {
         environment.extend(self.order.environment().iter().cloned());
         environment.entry("PATH".into()).or_insert_with(|| DEFAULT_PATH.into());
         if let Some(prefix) = &self.installed {
-            mesos_fetcher::programs::activate(prefix, environment);
+            mesos_download::programs::activate(prefix, environment);
         }
         // A session starts with its parent's variables, which describe the parent's user.
         let is_session = layout.kind == Kind::Session;

@@ -2,7 +2,7 @@
 
 use std::{io, path::PathBuf, sync::Arc};
 
-use mesos_fetcher::{
+use mesos_download::{
     Progress,
     programs::{Consumer, REQUEST_VARIABLE, Request},
 };

@@ -13,7 +13,7 @@ use libprocess::{
     collections::Collect,
     os::{blocking, folder_lock::FolderLock, process::Account},
 };
-use mesos_fetcher::{Fetcher, programs::Programs};
+use mesos_download::{Fetcher, programs::Programs};
 use mesos_images::Provisioner;
 use mesos_protocol::{container::Image, ids::ContainerId, images::Resolution};
 use nix::unistd::{User, geteuid};
@@ -323,7 +323,7 @@ impl Runtime for WorkDir {
         let base = parent_sandbox.unwrap_or_else(|| self.path.clone());
         let remove = move || {
             let sandboxes = base.join(CONTAINERS);
-            match Dir::open(&sandboxes).and_then(|sandboxes| mesos_fetcher::paths::remove(&sandboxes.entry(id.name()))) {
+            match Dir::open(&sandboxes).and_then(|sandboxes| mesos_download::paths::remove(&sandboxes.entry(id.name()))) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
                 removed => removed.map_err(cannot("remove", &sandboxes.join(id.name()))),
             }

@@ -7,7 +7,7 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
-use mesos_fetcher::context;
+use mesos_download::context;
 use serde::Deserialize;
 
 use crate::{

@@ -7,7 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use mesos_fetcher::{context, paths};
+use mesos_download::{context, paths};
 use nix::{
     errno::Errno,
     mount::{MntFlags, MsFlags, mount, umount2},

@@ -9,7 +9,7 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
-use mesos_fetcher::{
+use mesos_download::{
     paths,
     untar::{self, Destination},
 };

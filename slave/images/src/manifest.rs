@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, io};
 
-use mesos_fetcher::context;
+use mesos_download::context;
 use serde::Deserialize;
 
 use crate::digest::Digest;

@@ -13,7 +13,7 @@ use std::{
 };
 
 use libprocess::os::blocking;
-use mesos_fetcher::{Fetcher, Progress, SingleFlight, context, integrity::Verifier, paths, subprocess};
+use mesos_download::{Fetcher, Progress, SingleFlight, context, integrity::Verifier, paths, subprocess};
 use mesos_protocol::{
     container::{Image, ImageSource, Secret},
     images::{ImageDigest, Resolution},
@@ -169,7 +169,7 @@ impl Provisioner {
             let request = Request { use_cache: false, only_resolves: true, ..self.request(name, None)? };
             let _permit = self.resolvers.acquire().await;
             let output =
-                subprocess::run(mesos_fetcher::worker(&self.program, "puller"), serde_json::to_vec(&request)?).await?;
+                subprocess::run(mesos_download::worker(&self.program, "puller"), serde_json::to_vec(&request)?).await?;
             Ok::<_, io::Error>(serde_json::from_slice(&output)?)
         };
         match resolved.await {
@@ -290,12 +290,12 @@ impl Provisioner {
         let pull = || async {
             is_own.store(true, Ordering::Relaxed);
             let _permit = self.pullers.acquire().await;
-            let mut launch = mesos_fetcher::worker(&self.program, "puller");
+            let mut launch = mesos_download::worker(&self.program, "puller");
             let log = log.as_ref().and_then(|log| log.try_clone().ok());
             let request = Request { log: log.map(|log| subprocess::share(&mut launch, log)), ..request.clone() };
             let input = serde_json::to_vec(&request).map_err(|error| error.to_string())?;
-            let output = mesos_fetcher::subprocess::memory_file(&[]).map_err(|error| error.to_string())?;
-            mesos_fetcher::subprocess::run_reporting(launch, input, output, progress)
+            let output = mesos_download::subprocess::memory_file(&[]).map_err(|error| error.to_string())?;
+            mesos_download::subprocess::run_reporting(launch, input, output, progress)
                 .await
                 .map_err(|error| error.to_string())
         };

@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use mesos_fetcher::{compression::decompress, context, integrity, subprocess};
+use mesos_download::{compression::decompress, context, integrity, subprocess};
 use mesos_protocol::images::ImageDigest;
 use nix::sys::resource::{Resource, setrlimit};
 use serde::{Deserialize, Serialize};
@@ -134,7 +134,7 @@ pub fn main() -> ExitCode {
             Origin::Registry { host, tls } => &Registry::connect(host, *tls, &request)?,
         };
         if request.only_resolves {
-            mesos_fetcher::progress::report(&serde_json::to_string(&source.image()?.digest())?);
+            mesos_download::progress::report(&serde_json::to_string(&source.image()?.digest())?);
             return Ok(());
         }
         request.pull(source)
@@ -260,7 +260,7 @@ impl Request {
     }
 
     fn report(&self, line: String) {
-        mesos_fetcher::progress::report(&line);
+        mesos_download::progress::report(&line);
         if let Some(Ok(mut log)) = self.log.as_ref().map(|path| File::options().append(true).open(path)) {
             let _ = log.write_all((line + "\n").as_bytes());
         }

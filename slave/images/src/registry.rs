@@ -8,7 +8,7 @@ use std::{
     path::Path,
 };
 
-use mesos_fetcher::http::{self, Client, Failure};
+use mesos_download::http::{self, Client, Failure};
 use parking_lot::Mutex;
 use reqwest::{
     Method, StatusCode, Url,

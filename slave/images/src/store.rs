@@ -25,7 +25,7 @@ use std::{
 };
 
 use libprocess::os::{Durability, FileAccess, checked_json};
-use mesos_fetcher::{context, integrity::Verifier, paths};
+use mesos_download::{context, integrity::Verifier, paths};
 use mesos_protocol::images::ImageDigest;
 use serde::{Deserialize, Serialize};
 

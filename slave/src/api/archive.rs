@@ -7,7 +7,7 @@ use libprocess::{
     http::{Request, Response, pipe},
 };
 use mesos_containerizer::log_spool::{STREAMS, stream_name, stream_path};
-use mesos_fetcher::objects::Store;
+use mesos_download::objects::Store;
 use mesos_http::{acl::Action, files::number};
 use mesos_protocol::ids::{ExecutorId, TaskId};
 use serde_json::json;

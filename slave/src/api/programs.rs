@@ -6,7 +6,7 @@ use libprocess::{
     http::{Request, Response},
     os::blocking,
 };
-use mesos_fetcher::programs::{Query, check};
+use mesos_download::programs::{Query, check};
 use mesos_protocol::images::Resolution;
 use serde_json::json;
 

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use mesos_fetcher::objects::{Keys, S3, SettingNames, Target, parse_location};
+use mesos_download::objects::{Keys, S3, SettingNames, Target, parse_location};
 use mesos_protocol::units::parse_bytes;
 
 const NAMES: SettingNames =

@@ -9,7 +9,7 @@ use std::{
 
 use libprocess::{backoff, collections::LookupMap, os::blocking, prelude::*};
 use mesos_containerizer::log_spool::{LogFile, Waiting};
-use mesos_fetcher::objects::{OBJECT_MAX, list_files};
+use mesos_download::objects::{OBJECT_MAX, list_files};
 use mesos_protocol::ids::ContainerId;
 
 use super::{
@@ -219,7 +219,7 @@ impl Archive {
         let names = list_files(&self.manifests)?.into_iter().map(|(name, _)| name);
         let manifests: Vec<_> = names.filter(|name| name.ends_with(".json")).collect();
         self.manifest_count.store(manifests.len(), Ordering::Relaxed);
-        let disk_usage = mesos_fetcher::paths::disk_usage(&self.manifests)?;
+        let disk_usage = mesos_download::paths::disk_usage(&self.manifests)?;
         Ok(Scan { manifests, containers: self.spool.scan()?, disk_usage })
     }
 

@@ -1,7 +1,7 @@
 //! Hands out samples of every kind of serde value as JSON, and checks that they come back unchanged. It prints its address.
 //!
 //! For each kind, `GetKIND` replies with the current sample. `PutKIND` compares its body with that, and moves to the next sample.
-//! `Report` replies with the kinds for which a sample has not come back, and starts again. See `tests/catalogue/openapi.py`.
+//! `Report` replies with the kinds for which a sample has not come back, and starts again. See `tests/systems/catalogue/openapi.py`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

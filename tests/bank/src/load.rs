@@ -10,7 +10,7 @@
 #[path = "bookings/account.rs"]
 mod bookings;
 #[expect(dead_code, reason = "only the messages are needed")]
-#[path = "../../../frameworks/task/keyed/examples/bank/account.rs"]
+#[path = "../../../examples/bank/account.rs"]
 mod example;
 
 use std::{error::Error, fmt::Debug, path::Path, time::Duration};

@@ -1,4 +1,4 @@
-//! A feed whose posts fan out, and the clients of `tests/catalogue/keyed_overload.py`. Without arguments, it is an instance of the feed.
+//! A feed whose posts fan out, and the clients of `tests/systems/catalogue/keyed_overload.py`. Without arguments, it is an instance of the feed.
 //!
 //! `post FOLLOWERS` publishes one post, and `count` prints how many keys have got it how often. `check-out` makes checkouts in
 //! the example `shop` until the file `stop` exists, and prints the id of each order, and `refused` for each refusal. `poison KIND`
@@ -6,13 +6,13 @@
 
 #![expect(dead_code, reason = "a client needs only the messages of the shop")]
 
-#[path = "../../../frameworks/task/keyed/examples/shop/cart.rs"]
+#[path = "../../../examples/shop/cart.rs"]
 mod cart;
-#[path = "../../../frameworks/task/keyed/examples/shop/order.rs"]
+#[path = "../../../examples/shop/order.rs"]
 mod order;
-#[path = "../../../frameworks/task/keyed/examples/shop/payments.rs"]
+#[path = "../../../examples/shop/payments.rs"]
 mod payments;
-#[path = "../../../frameworks/task/keyed/examples/shop/stock.rs"]
+#[path = "../../../examples/shop/stock.rs"]
 mod stock;
 
 use std::{collections::BTreeMap, error::Error, ops::Range, path::Path, process::ExitCode, time::Duration};

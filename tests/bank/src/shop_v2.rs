@@ -1,16 +1,16 @@
 //! The next version of the example `shop`. Its cart has another message type, and its orders pay with reqwest.
 
 #[expect(dead_code, reason = "the next version needs only its messages and events")]
-#[path = "../../../frameworks/task/keyed/examples/shop/cart.rs"]
+#[path = "../../../examples/shop/cart.rs"]
 mod cart;
-#[path = "../../../frameworks/task/keyed/examples/shop/tests/cart_v2.rs"]
+#[path = "../../../examples/shop/tests/cart_v2.rs"]
 mod cart_v2;
-#[path = "../../../frameworks/task/keyed/examples/shop/order.rs"]
+#[path = "../../../examples/shop/order.rs"]
 mod order;
 #[expect(dead_code, reason = "it has another client for payments")]
-#[path = "../../../frameworks/task/keyed/examples/shop/payments.rs"]
+#[path = "../../../examples/shop/payments.rs"]
 mod payments;
-#[path = "../../../frameworks/task/keyed/examples/shop/stock.rs"]
+#[path = "../../../examples/shop/stock.rs"]
 mod stock;
 
 use std::process::ExitCode;

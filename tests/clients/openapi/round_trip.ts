@@ -2,7 +2,7 @@
 //
 //   node round_trip.js URL ROUNDS KIND...
 //
-// The client has types only, so tests/catalogue/openapi.py also compiles each sample as a value of its generated type.
+// The client has types only, so tests/systems/catalogue/openapi.py also compiles each sample as a value of its generated type.
 
 import createClient from "openapi-fetch";
 import type { paths } from "./client.js";

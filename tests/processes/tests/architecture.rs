@@ -15,25 +15,25 @@ const EDGES: &[(&str, &[&str])] = &[
     ("libprocess/raft", &["libprocess"]),
     ("libprocess/keyed", &["libprocess/raft", "libprocess"]),
     ("protocol", &["libprocess/wire"]),
-    ("protocol/detector", &["protocol", "libprocess"]),
-    ("protocol/access", &["protocol/detector", "protocol", "libprocess"]),
-    ("protocol/node", &["protocol/access", "protocol/detector", "protocol", "libprocess"]),
-    ("protocol/module", &["protocol/access", "protocol", "libprocess"]),
-    ("protocol/http/client", &["libprocess"]),
+    ("common/detector", &["protocol", "libprocess"]),
+    ("common/access", &["common/detector", "protocol", "libprocess"]),
+    ("common/node", &["common/access", "common/detector", "protocol", "libprocess"]),
+    ("common/module", &["common/access", "protocol", "libprocess"]),
+    ("common/http-client", &["libprocess"]),
     ("protocol/v1", &["protocol"]),
     ("master/allocator", &["protocol"]),
-    ("slave/containerizer", &["slave/fetcher", "slave/images", "protocol/module", "protocol", "libprocess"]),
-    ("executors", &["protocol/node", "slave/fetcher", "protocol/v1", "protocol/http/client", "protocol", "libprocess"]),
+    ("slave/containerizer", &["common/download", "slave/images", "common/module", "protocol", "libprocess"]),
+    ("executors", &["common/node", "common/download", "protocol/v1", "common/http-client", "protocol", "libprocess"]),
     (
         "slave",
         &[
-            "slave/fetcher",
+            "common/download",
             "slave/images",
-            "protocol/access",
-            "protocol/http",
-            "protocol/module",
+            "common/access",
+            "common/http",
+            "common/module",
             "slave/containerizer",
-            "protocol/detector",
+            "common/detector",
             "protocol/v1",
             "protocol",
             "libprocess",
@@ -42,10 +42,10 @@ const EDGES: &[(&str, &[&str])] = &[
     (
         "master",
         &[
-            "protocol/access",
-            "protocol/detector",
-            "protocol/http",
-            "protocol/module",
+            "common/access",
+            "common/detector",
+            "common/http",
+            "common/module",
             "master/allocator",
             "libprocess/raft",
             "protocol/v1",
@@ -53,63 +53,52 @@ const EDGES: &[(&str, &[&str])] = &[
             "libprocess",
         ],
     ),
+    ("sdk/driver", &["common/node", "common/access", "common/detector", "protocol/v1", "protocol", "libprocess"]),
+    ("sdk/task", &["common/node", "common/detector", "protocol", "libprocess"]),
+    ("sdk/keyed", &["sdk/task", "libprocess/keyed", "protocol", "libprocess"]),
+    ("common/daemon", &["common/node", "sdk/driver", "common/access", "common/detector", "libprocess"]),
     (
-        "frameworks/driver",
-        &["protocol/node", "protocol/access", "protocol/detector", "protocol/v1", "protocol", "libprocess"],
-    ),
-    ("frameworks/task", &["protocol/node", "protocol/detector", "protocol", "libprocess"]),
-    ("frameworks/task/keyed", &["frameworks/task", "libprocess/keyed", "protocol", "libprocess"]),
-    ("frameworks/daemon", &["protocol/node", "frameworks/driver", "protocol/access", "protocol/detector", "libprocess"]),
-    (
-        "frameworks/framework",
+        "sdk/framework",
         &[
             "executors",
-            "protocol/access",
-            "protocol/node",
-            "frameworks/daemon",
-            "frameworks/driver",
-            "protocol/http/client",
+            "common/access",
+            "common/node",
+            "common/daemon",
+            "sdk/driver",
+            "common/http-client",
             "protocol",
             "libprocess",
         ],
     ),
     (
-        "frameworks/client",
+        "sdk/client",
         &[
-            "protocol/node",
+            "common/node",
             "libprocess",
-            "protocol/access",
-            "frameworks/daemon",
-            "protocol/detector",
-            "frameworks/driver",
-            "slave/fetcher",
-            "frameworks/framework",
+            "common/access",
+            "common/daemon",
+            "common/detector",
+            "sdk/driver",
+            "common/download",
+            "sdk/framework",
             "protocol",
-            "protocol/http",
+            "common/http",
             "protocol/v1",
         ],
     ),
     (
         "frameworks/marathon",
-        &[
-            "frameworks/client",
-            "frameworks/discovery",
-            "frameworks/framework",
-            "frameworks/driver",
-            "libprocess/raft",
-            "protocol",
-            "libprocess",
-        ],
+        &["sdk/client", "frameworks/discovery", "sdk/framework", "sdk/driver", "libprocess/raft", "protocol", "libprocess"],
     ),
     (
         "frameworks/batch",
         &[
-            "protocol/access",
-            "frameworks/client",
-            "frameworks/daemon",
-            "protocol/detector",
-            "frameworks/framework",
-            "frameworks/driver",
+            "common/access",
+            "sdk/client",
+            "common/daemon",
+            "common/detector",
+            "sdk/framework",
+            "sdk/driver",
             "executors",
             "protocol",
             "libprocess",
@@ -118,12 +107,12 @@ const EDGES: &[(&str, &[&str])] = &[
     (
         "frameworks/services",
         &[
-            "frameworks/client",
+            "sdk/client",
             "frameworks/discovery",
-            "frameworks/framework",
-            "frameworks/driver",
+            "sdk/framework",
+            "sdk/driver",
             "executors",
-            "slave/fetcher",
+            "common/download",
             "protocol",
             "libprocess",
         ],
@@ -131,30 +120,30 @@ const EDGES: &[(&str, &[&str])] = &[
     (
         "frameworks/kubernetes",
         &[
-            "protocol/http",
+            "common/http",
             "protocol/v1",
-            "frameworks/client",
+            "sdk/client",
             "frameworks/discovery",
-            "slave/fetcher",
-            "frameworks/framework",
-            "frameworks/daemon",
-            "frameworks/driver",
+            "common/download",
+            "sdk/framework",
+            "common/daemon",
+            "sdk/driver",
             "executors",
             "protocol",
             "libprocess",
         ],
     ),
-    ("frameworks/singularity", &["frameworks/framework", "frameworks/driver", "protocol", "libprocess"]),
-    ("frameworks/aurora", &["frameworks/framework", "frameworks/driver", "executors", "protocol", "libprocess"]),
-    ("frameworks/myriad", &["frameworks/client", "frameworks/framework", "frameworks/driver", "protocol", "libprocess"]),
+    ("frameworks/singularity", &["sdk/framework", "sdk/driver", "protocol", "libprocess"]),
+    ("frameworks/aurora", &["sdk/framework", "sdk/driver", "executors", "protocol", "libprocess"]),
+    ("frameworks/myriad", &["sdk/client", "sdk/framework", "sdk/driver", "protocol", "libprocess"]),
     (
-        "frameworks/libmesos",
+        "sdk/java",
         &[
-            "cli/features",
-            "protocol/node",
-            "frameworks/driver",
+            "common/workspace-hack",
+            "common/node",
+            "sdk/driver",
             "executors",
-            "protocol/detector",
+            "common/detector",
             "protocol/v1",
             "protocol",
             "libprocess",
@@ -162,38 +151,30 @@ const EDGES: &[(&str, &[&str])] = &[
     ),
     (
         "frameworks/chronos",
-        &[
-            "frameworks/client",
-            "frameworks/framework",
-            "frameworks/driver",
-            "libprocess/raft",
-            "protocol/http/client",
-            "protocol",
-            "libprocess",
-        ],
+        &["sdk/client", "sdk/framework", "sdk/driver", "libprocess/raft", "common/http-client", "protocol", "libprocess"],
     ),
-    ("protocol/http", &["protocol/access", "protocol/v1", "protocol", "libprocess"]),
-    ("slave/fetcher", &["protocol/http/client", "protocol", "libprocess"]),
-    ("slave/images", &["slave/fetcher", "protocol", "libprocess"]),
+    ("common/http", &["common/access", "protocol/v1", "protocol", "libprocess"]),
+    ("common/download", &["common/http-client", "protocol", "libprocess"]),
+    ("slave/images", &["common/download", "protocol", "libprocess"]),
     (
         "frameworks/discovery",
-        &["frameworks/driver", "protocol/access", "protocol/detector", "protocol/http/client", "protocol", "libprocess"],
+        &["sdk/driver", "common/access", "common/detector", "common/http-client", "protocol", "libprocess"],
     ),
     (
         "frameworks/events",
         &[
-            "frameworks/client",
-            "frameworks/daemon",
+            "sdk/client",
+            "common/daemon",
             "frameworks/services",
-            "protocol/http",
-            "frameworks/framework",
-            "frameworks/driver",
-            "protocol/access",
+            "common/http",
+            "sdk/framework",
+            "sdk/driver",
+            "common/access",
             "protocol",
             "libprocess",
         ],
     ),
-    ("cli/features", &[]),
+    ("common/workspace-hack", &[]),
     ("cli/memory", &["libprocess"]),
     ("cli/sources", &[]),
     ("cli", EVERYTHING),
@@ -206,22 +187,22 @@ const EVERYTHING: &[&str] = &[
     "libprocess/raft",
     "libprocess/keyed",
     "protocol",
-    "protocol/detector",
+    "common/detector",
     "protocol/v1",
     "master/allocator",
     "slave/containerizer",
     "executors",
-    "frameworks/task",
-    "frameworks/task/keyed",
+    "sdk/task",
+    "sdk/keyed",
     "slave",
     "master",
-    "frameworks/driver",
-    "frameworks/daemon",
-    "frameworks/framework",
+    "sdk/driver",
+    "common/daemon",
+    "sdk/framework",
     "frameworks/marathon",
     "frameworks/batch",
     "frameworks/chronos",
-    "frameworks/client",
+    "sdk/client",
     "frameworks/services",
     "frameworks/kubernetes",
     "frameworks/singularity",
@@ -230,15 +211,15 @@ const EVERYTHING: &[&str] = &[
     "frameworks/discovery",
     "frameworks/events",
     "slave/images",
-    "slave/fetcher",
-    "protocol/http",
-    "protocol/http/client",
-    "protocol/access",
-    "cli/features",
+    "common/download",
+    "common/http",
+    "common/http-client",
+    "common/access",
+    "common/workspace-hack",
     "cli/memory",
     "cli/sources",
-    "protocol/node",
-    "protocol/module",
+    "common/node",
+    "common/module",
 ];
 
 /// Libraries that may be named in one place: their crates, the folders whose manifests name them, and the sources.
@@ -252,8 +233,8 @@ struct Single {
 const SINGLES: [Single; 5] = [
     Single {
         crates: &["zookeeper-client"],
-        manifest: "protocol/detector",
-        sources: &["protocol/detector/src/zookeeper/"],
+        manifest: "common/detector",
+        sources: &["common/detector/src/zookeeper/"],
         why: "ZooKeeper serves discovery only",
     },
     Single {
@@ -405,7 +386,7 @@ fn frameworks_and_cli_use_plain_statements() {
     for file in files {
         let path = file.strip_prefix(&root).unwrap().to_string_lossy().into_owned();
         // Another test limits this example to 40 lines.
-        if path == "frameworks/driver/examples/hello.rs" {
+        if path == "sdk/driver/examples/hello.rs" {
             continue;
         }
         let text = fs::read_to_string(&file).unwrap();
@@ -513,14 +494,13 @@ fn layers_of_libprocess_use_only_lower_ones() {
 fn only_the_table_names_frameworks() {
     const TABLE: &str = "cli/src/frameworks.rs";
     // These have the original programs' flags, the balancer's --marathon, and the member `services` of a stack's file.
-    let exempt =
-        [TABLE, "cli/src/frameworks/legacy.rs", "cli/src/commands/discovery.rs", "frameworks/client/src/deploy/kind.rs"];
+    let exempt = [TABLE, "cli/src/frameworks/legacy.rs", "cli/src/commands/discovery.rs", "sdk/client/src/deploy/kind.rs"];
     let table = fs::read_to_string(workspace::root().join(TABLE)).unwrap();
     let mut names = BTreeSet::from_iter(words(&table).into_iter().filter_map(|word| word.strip_prefix("mesos_")));
     names.retain(|name| !["client", "framework", "protocol"].contains(name));
     assert!(names.contains("myriad") && names.contains("events"), "{names:?}");
 
-    let mut wrong = [code_lines("cli/src"), code_lines("frameworks/client/src")].concat();
+    let mut wrong = [code_lines("cli/src"), code_lines("sdk/client/src")].concat();
     wrong.retain(|(path, line)| {
         // Elsewhere, examples and messages may mention a framework.
         let is_derived = ["/help.rs", "/completion.rs", "/advice.rs"].iter().any(|file| path.ends_with(file));
@@ -547,8 +527,8 @@ fn commands_of_frameworks_read_typed_replies() {
     assert!(reads_untyped_json(r#"shown["id"] = reply["id"];"#) && !reads_untyped_json(r#"shown["id"] = json!(["a"]);"#));
     let mut wrong = code_lines("frameworks");
     wrong.retain(|(path, line)| {
-        let is_command = path.contains("/src/commands") || path.starts_with("frameworks/client/");
-        is_command && path != "frameworks/client/src/json.rs" && reads_untyped_json(line)
+        let is_command = path.contains("/src/commands") || path.starts_with("sdk/client/");
+        is_command && path != "sdk/client/src/json.rs" && reads_untyped_json(line)
     });
     assert!(wrong.is_empty(), "give the reply a type; Verbatim keeps its JSON for --json: {wrong:#?}");
 }
@@ -575,7 +555,7 @@ fn builds_share_their_libraries() {
             let wanted = tested.iter().filter(|line| different.iter().any(|other| name(other) == name(line)));
             assert!(
                 different.is_empty(),
-                "{selection} compiles {different:#?}, but the tests {:#?}; add the features to cli/features/Cargo.toml",
+                "{selection} compiles {different:#?}, but the tests {:#?}; add the features to common/workspace-hack/Cargo.toml",
                 Vec::from_iter(wanted)
             );
         }

@@ -6,7 +6,7 @@ use std::{env, fs, os::unix::fs::symlink, path::Path, process::Command};
 use mesos_conformance::{Ended, TIMEOUT, Testbed, workspace};
 use serde_json::Value;
 
-const EXAMPLE: &str = "frameworks/framework/examples/queue.rs";
+const EXAMPLE: &str = "examples/queue.rs";
 const EXAMPLE_TESTS: &str = "tests/simulated/tests/contract/queue.rs";
 
 fn read(path: &str) -> String {
@@ -59,10 +59,10 @@ fn default_crate_is_the_search_of_its_guide() {
     let testbed = Testbed::default();
     assert_eq!(new_framework(&testbed, &["tune"]).status, 0);
     let generated = |path: &str| fs::read_to_string(testbed.path("crates/tune").join(path)).unwrap();
-    let example = read("frameworks/framework/examples/search/main.rs");
+    let example = read("examples/search/main.rs");
     assert!(generated("src/main.rs").contains(r#"#[wire(name = "tune.request""#));
     assert_eq!(generated("src/main.rs").replace("tune", "search"), example);
-    assert_eq!(generated("src/tests.rs"), read("frameworks/framework/examples/search/tests.rs"));
+    assert_eq!(generated("src/tests.rs"), read("examples/search/tests.rs"));
     assert!(read("docs/typed-tasks.md").contains(example.split("\n#[cfg(test)]").next().unwrap()));
 }
 

@@ -1,4 +1,4 @@
-//! The examples `ping`, `deadlock` and `crawler` on `mesos local`. `tests/catalogue/actors.py` has separate hosts and two teams.
+//! The examples `ping`, `deadlock` and `crawler` on `mesos local`. `tests/systems/catalogue/actors.py` has separate hosts and two teams.
 
 mod frameworks;
 mod metrics;

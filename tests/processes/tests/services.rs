@@ -1,4 +1,4 @@
-//! `mesos service` and `mesos package` against `mesos local`. `tests/catalogue` has the real programs.
+//! `mesos service` and `mesos package` against `mesos local`. `tests/systems/catalogue` has the real programs.
 
 mod consent;
 mod data;

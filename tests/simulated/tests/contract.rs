@@ -3,13 +3,13 @@
 mod aurora;
 mod bugs;
 #[allow(dead_code, reason = "the example's main")]
-#[path = "../../../frameworks/framework/examples/queue.rs"]
+#[path = "../../../examples/queue.rs"]
 mod example;
 mod myriad;
 // `mesos new framework --queue` copies this module and the example into a new crate.
 mod queue;
 #[allow(dead_code, reason = "the example's main")]
-#[path = "../../../frameworks/framework/examples/search/main.rs"]
+#[path = "../../../examples/search/main.rs"]
 mod search;
 
 use libprocess::{Exit, Node, Pid, http::Request};

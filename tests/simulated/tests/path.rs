@@ -9,7 +9,7 @@ use mesos_protocol::{offer::Offer, resources::Name, status::TaskState};
 
 use crate::CAPACITIES;
 
-#[path = "../../../frameworks/driver/examples/hello.rs"]
+#[path = "../../../sdk/driver/examples/hello.rs"]
 #[allow(dead_code)] // its main is for people
 mod hello;
 

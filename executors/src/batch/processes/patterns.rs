@@ -8,7 +8,7 @@ use std::{
 };
 
 use glob::Pattern;
-use mesos_fetcher::{context, paths};
+use mesos_download::{context, paths};
 
 /// The components of each pattern.
 pub(super) struct Patterns(Vec<Vec<Pattern>>);

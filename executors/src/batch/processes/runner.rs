@@ -14,7 +14,7 @@ use libprocess::{
     Reply,
     os::process::{Signal, descendants, look_up, signal},
 };
-use mesos_fetcher::paths;
+use mesos_download::paths;
 use nix::{
     libc::WNOHANG,
     poll::PollTimeout,

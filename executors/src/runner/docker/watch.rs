@@ -9,7 +9,7 @@ use libprocess::{
     },
     time::{mins, secs},
 };
-use mesos_fetcher::docker::Missing;
+use mesos_download::docker::Missing;
 use serde_json::Value;
 
 use super::{DockerRunner, ENGINE_TIMEOUT, before, is_alive, missed};

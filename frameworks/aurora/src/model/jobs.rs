@@ -41,7 +41,7 @@ structs! {
         29: container: Option<Container>,
         30: tier: Option<String>,
         32: resources: BTreeSet<Resource>,
-        33: mesos_fetcher_uris: BTreeSet<MesosFetcherUri>,
+        33: mesos_download_uris: BTreeSet<MesosFetcherUri>,
         34: partition_policy: Option<PartitionPolicy>,
         35: sla_policy: Option<SlaPolicy>,
     }

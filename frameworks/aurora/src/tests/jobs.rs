@@ -141,8 +141,9 @@ fn unsupported_settings_are_refused_by_name() {
 fn docker_container_runs_without_an_executor() {
     let mut rig = Rig::new();
     let container = Some(Container::Docker(DockerContainer { image: "nginx".into(), parameters: Vec::new() }));
-    let mesos_fetcher_uris = [MesosFetcherUri { value: "/srv/site.tar".into(), extract: true, ..Default::default() }].into();
-    rig.create(TaskConfig { executor_config: None, container, mesos_fetcher_uris, ..service("web") }, 1).unwrap();
+    let mesos_download_uris =
+        [MesosFetcherUri { value: "/srv/site.tar".into(), extract: true, ..Default::default() }].into();
+    rig.create(TaskConfig { executor_config: None, container, mesos_download_uris, ..service("web") }, 1).unwrap();
     let task = rig.harness.offer("a", AGENT).remove(0);
     let command = task.command.unwrap();
     assert_eq!(task.container.unwrap().docker.unwrap().image, "nginx");

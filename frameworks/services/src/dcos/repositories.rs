@@ -5,8 +5,8 @@ use std::{
     io::{self, Read},
 };
 
+use mesos_download::http::{Client, Failure, retry};
 use mesos_driver::access::Action;
-use mesos_fetcher::http::{Client, Failure, retry};
 use mesos_framework::prelude::*;
 use serde::Deserialize;
 use serde_json::{Value, json};

@@ -2,7 +2,7 @@
 
 use futures_util::future::join_all;
 use libprocess::{Node, collections::Collect, http::Request};
-use mesos_fetcher::programs::{Query, Verdict};
+use mesos_download::programs::{Query, Verdict};
 use mesos_framework::{capacity, http::Answer, offers::Demand, prelude::*};
 use serde_json::json;
 

@@ -1,6 +1,6 @@
 //! What a program adds to a task and its scripts.
 
-use mesos_fetcher::programs::REQUEST_VARIABLE;
+use mesos_download::programs::REQUEST_VARIABLE;
 
 use super::Program;
 

@@ -1,6 +1,6 @@
 //! A service's settings for backups.
 
-use mesos_fetcher::objects::parse_location;
+use mesos_download::objects::parse_location;
 use mesos_framework::schedule::{Cron, TimeZone};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -12,7 +12,7 @@ use std::{
 
 use futures_util::future::{Either, select};
 use libprocess::prelude::*;
-pub use mesos_fetcher::Progress;
+pub use mesos_download::Progress;
 use mesos_protocol::{ids::ContainerId, units::display_duration};
 use serde_json::json;
 

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use mesos_fetcher::docker::Missing;
+use mesos_download::docker::Missing;
 use serde::Deserialize;
 
 use super::client::Client;

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use mesos_fetcher::paths;
+use mesos_download::paths;
 
 /// Where the batch executor keeps the output and the collected files of its tasks.
 const DIRECTORY: &str = ".batch";

@@ -134,7 +134,7 @@ pub(super) fn directories(work_dir: &Path) -> io::Result<Vec<PathBuf>> {
 
 /// Forgets the directory of a volume that is destroyed, or about to be created.
 pub(crate) fn forget(work_dir: &Path, directory: &Path) -> io::Result<()> {
-    mesos_fetcher::programs::release(work_dir, directory)?;
+    mesos_download::programs::release(work_dir, directory)?;
     let _lock = LOCK.lock();
     let mut stored = load(work_dir)?;
     match stored.volumes.remove(key(work_dir, directory)) {

@@ -4,7 +4,7 @@ use std::io;
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use http_auth::{ChallengeParser, ChallengeRef};
-use mesos_fetcher::http::Failure;
+use mesos_download::http::Failure;
 use reqwest::{
     Method, StatusCode,
     blocking::RequestBuilder,

@@ -1,6 +1,6 @@
 //! Users' own actors on three agents. This program also plays the copies, with the actors of `mesos new actors`.
 
-#[path = "../../../../frameworks/task/examples/ping"]
+#[path = "../../../../examples/ping"]
 mod ping {
     pub(super) mod counter;
     pub(super) mod pinger;

@@ -7,7 +7,7 @@ use mesos_driver::{Flags, prelude::*};
 use super::{Group, Program, kill};
 
 #[allow(dead_code)] // its `main`
-#[path = "../../../../frameworks/driver/examples/work_queue.rs"]
+#[path = "../../../../sdk/driver/examples/work_queue.rs"]
 mod work_queue;
 
 const ARGUMENT: &str = "CONFORMANCE_SCHEDULER";

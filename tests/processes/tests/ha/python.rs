@@ -37,8 +37,7 @@ fn scheduler_and_executor_survive_a_leader_change_and_an_agent_restart() {
     let mut group = Group::new(1);
     let command = format!("echo $$ >>{}; {}", group.path("pids"), group.gate("go"));
     // Two tasks fit at a time, so the others start after the failures.
-    let Some(mut framework) =
-        python(&group.testbed, "frameworks/python/test-framework", &[&group.list, "--command", &command])
+    let Some(mut framework) = python(&group.testbed, "sdk/python/test-framework", &[&group.list, "--command", &command])
     else {
         return;
     };

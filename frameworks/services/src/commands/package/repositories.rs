@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fs, path::Path};
 
 use clap::Subcommand;
 use mesos_client::{failure::Failure, output, remote::escaped, rest::read_text, table::Table};
-use mesos_fetcher::Fetcher;
+use mesos_download::Fetcher;
 use mesos_protocol::{flags::unsaid, task::Uri};
 use serde_json::json;
 
