@@ -69,13 +69,16 @@ fn list_libraries(workspace: &DocumentMut) -> Result<String> {
         let directory_of = |(name, _)| workspace["workspace"]["dependencies"].get::<&str>(name)?.get("path")?.as_str();
         let dependencies =
             Vec::from_iter(manifest["dependencies"].as_table().ok_or("expected a table")?.iter().filter_map(directory_of));
+        let name = manifest["package"]["name"].as_str().ok_or("expected a name")?;
         let mut files = entry(&path, &manifest.to_string());
         for part in PARTS_OF_A_LIBRARY {
             files += &list(&format!("{directory}/{part}"), &["tests", "tests.rs"])?;
         }
         entries.insert(
             directory,
-            format!("Library {{ directory: {directory:?}, dependencies: &{dependencies:?}, files: &[{files}] }},"),
+            format!(
+                "Library {{ name: {name:?}, directory: {directory:?}, dependencies: &{dependencies:?}, files: &[{files}] }},"
+            ),
         );
         pending.extend(dependencies);
     }

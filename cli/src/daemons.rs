@@ -149,7 +149,7 @@ async fn until_over(node: &Node, supervisor: &Supervisor, wind_down: Option<Wind
             });
         })?;
     }
-    running.while_wanted(async { Err(mesos_driver::exit_reason(node, &supervisor.pid()).await) }).await.unwrap_or(Ok(()))
+    running.while_wanted(async { Err(node.exit_reason(&supervisor.pid()).await) }).await.unwrap_or(Ok(()))
 }
 
 /// Marks a daemon that has started as ready, and prints its address.

@@ -84,6 +84,15 @@ impl Node {
         self.core.within(timeout, work).await
     }
 
+    /// Waits for a local actor to exit. Unlike [`Node::wait_for_exit`], it also returns the reason of one that has just exited.
+    pub async fn exit_reason<M: 'static>(&self, actor: &Pid<M>) -> Exit {
+        let reason = self.wait_for_exit(actor).await;
+        if reason != Exit::NoSuchActor {
+            return reason;
+        }
+        self.exits().last_reason(&actor.address().name).unwrap_or(reason)
+    }
+
     /// The node's random number generator.
     pub fn random(&self) -> Random {
         Random::new(self.core.clone())

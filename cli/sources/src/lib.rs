@@ -10,6 +10,7 @@ pub type File = (&'static str, &'static str);
 
 /// A crate, without its tests.
 pub struct Library {
+    pub name: &'static str,
     pub directory: &'static str,
     /// The directories of the libraries that it uses directly.
     pub dependencies: &'static [&'static str],

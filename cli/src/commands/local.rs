@@ -122,7 +122,7 @@ async fn serve(cluster: &Embedded, args: &LocalArgs, as_json: bool) -> Result<()
         }
         tell(cluster, &frameworks, as_json)?;
         let failures = frameworks.iter().map(|Framework { kind, node, top }| async move {
-            Err::<(), _>(Failure::new(format!("{} gave up: {}", kind.name, mesos_driver::exit_reason(node, top).await)))
+            Err::<(), _>(Failure::new(format!("{} gave up: {}", kind.name, node.exit_reason(top).await)))
         });
         try_join_all(failures).await?;
         pending().await

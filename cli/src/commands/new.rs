@@ -4,6 +4,7 @@
 
 mod libraries;
 mod lock;
+mod manifests;
 mod sources;
 
 use std::{
@@ -293,7 +294,7 @@ fn create(directory: &Path, files: &Files) -> Result<(), Failure> {
     }
     write_files(directory, files).map_err(|error| {
         for name in files.iter().filter_map(|(path, _)| path.split('/').next()) {
-            let _ = mesos_download::paths::remove(&directory.join(name));
+            let _ = mesos_os::paths::remove(&directory.join(name));
         }
         let _ = fs::remove_dir(directory);
         Failure::new(format!("cannot write to {shown}: {error}"))

@@ -144,7 +144,7 @@ impl KeyFlags {
         {
             builder = builder.credential(credential.clone());
         }
-        builder = builder.enrol_at(move || mesos_driver::masters(masters.as_deref().unwrap_or("127.0.0.1")));
+        builder = builder.enrol_at(move || mesos_node::masters(masters.as_deref().unwrap_or("127.0.0.1")));
         // Daemons replace this hook with one that installs their own settings.
         builder = builder.prepare(|node| {
             node.set_gate(Security::for_client());

@@ -77,8 +77,7 @@ pub fn announce(as_json: bool, what: &str, node: &Node) -> io::Result<()> {
 
 /// Waits for a signal, or for `top` to exit, and shuts the node down. The signals must be held back already.
 pub fn run_until_stopped(name: &str, node: &Node, top: &Pid) -> Result<(), String> {
-    match blocking::wait(node.run_until_signal(SHUTDOWN_TIMEOUT, async { Err(mesos_driver::exit_reason(node, top).await) }))
-    {
+    match blocking::wait(node.run_until_signal(SHUTDOWN_TIMEOUT, async { Err(node.exit_reason(top).await) })) {
         Ok(()) | Err(Exit::Normal | Exit::Shutdown) => Ok(()),
         Err(why) => Err(format!("{name} gave up: {}", describe(why))),
     }

@@ -9,7 +9,7 @@ use std::{
 };
 
 use clap::{Args, ValueEnum};
-use mesos_driver::logging;
+use libprocess::logging::subscriber as logging;
 use tracing::Level;
 
 /// A log file is rotated at this size.

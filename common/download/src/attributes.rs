@@ -16,7 +16,7 @@ use nix::{
     },
 };
 
-use crate::context;
+use mesos_os::context;
 
 pub(crate) struct Attributes {
     pub(crate) mode: u32,

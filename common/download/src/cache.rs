@@ -11,7 +11,8 @@ use std::{
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 
-use crate::{context, integrity::crc32, paths};
+use crate::integrity::crc32;
+use mesos_os::{context, paths};
 
 const ENTRIES_MAX: usize = 4096;
 

@@ -66,7 +66,7 @@ mod tests {
 
     /// Checks a file whose content is `a`, and returns the address.
     fn check(uri: &str) -> Result<&str, String> {
-        let mut file = crate::subprocess::memory_file(b"a").unwrap();
+        let mut file = mesos_os::subprocess::memory_file(b"a").unwrap();
         let (address, checksum) = split(uri).map_err(|error| error.to_string())?;
         verify(&mut file, checksum.unwrap()).map_err(|error| error.to_string())?;
         assert_eq!(io::read_to_string(file).unwrap(), "a");

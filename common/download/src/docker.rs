@@ -10,7 +10,7 @@ pub enum Missing {
 }
 
 impl Missing {
-    /// Reads an error of [`run`](crate::subprocess::run). Only the client's stderr has the cause, not its exit code.
+    /// Reads an error of [`run`](mesos_os::subprocess::run). Only the client's stderr has the cause, not its exit code.
     pub fn of(error: &io::Error) -> Option<Missing> {
         let stderr = error.to_string();
         if stderr.contains("No such container") {

@@ -9,10 +9,11 @@ use std::{
 };
 
 use crate::{
-    compression, context, paths,
+    compression,
     untar::{self, Destination},
     uploads::upload_mode,
 };
+use mesos_os::{context, paths};
 
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Format {

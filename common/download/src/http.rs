@@ -16,7 +16,7 @@ use reqwest::{
     blocking::{RequestBuilder, Response},
 };
 
-use crate::context;
+use mesos_os::context;
 pub(crate) use retry::is_temporary_status;
 pub use retry::{Failure, retry};
 

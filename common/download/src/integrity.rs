@@ -101,7 +101,7 @@ fn find_damage(root: &Path, list: &Path) -> io::Result<Option<PathBuf>> {
         match crc32_at(&path) {
             Ok(found) if found == expected => {}
             Err(error) if error.kind() != io::ErrorKind::NotFound && error.raw_os_error() != Some(nix::libc::EIO) => {
-                return Err(crate::context(format!("cannot read {}", path.display()))(error));
+                return Err(mesos_os::context(format!("cannot read {}", path.display()))(error));
             }
             _ => return Ok(Some(path)),
         }

@@ -15,16 +15,14 @@ pub mod http;
 pub mod integrity;
 #[allow(missing_docs, reason = "only this workspace uses it")]
 pub mod objects;
-pub mod paths;
 #[allow(missing_docs, reason = "only this workspace uses it")]
 pub mod pipe;
 pub mod programs;
 pub mod progress;
-mod remove;
+mod serving;
 mod single_flight;
 mod source;
 mod stall;
-pub mod subprocess;
 pub mod untar;
 mod uploads;
 mod worker;
@@ -45,12 +43,14 @@ use libprocess::os::{
     blocking,
     process::{Account, Launch},
 };
+use mesos_os::{context, paths, subprocess};
 use mesos_protocol::task::Uri;
 use tokio::sync::Semaphore;
 
 use cache::Cache;
 pub use flags::FetcherFlags;
 pub use progress::Progress;
+pub use serving::{run_reporting, serve};
 pub use single_flight::SingleFlight;
 use source::Sources;
 use uploads::Stored;
@@ -254,17 +254,4 @@ pub fn worker(program: &Path, command: &str) -> Launch {
         |name: &str| name.to_lowercase().ends_with("_proxy") || INHERITED.iter().any(|prefix| name.starts_with(prefix));
     let environment = std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_inherited));
     Launch::new(program).argv0(format!("mesos-{command}")).arg(command).envs(environment)
-}
-
-/// Returns a function that puts `what` before an error and all its causes.
-pub fn context<E: std::error::Error>(what: impl std::fmt::Display) -> impl FnOnce(E) -> io::Error {
-    move |error| {
-        let mut message = format!("{what}: {error}");
-        for cause in std::iter::successors(error.source(), |&cause| cause.source()).map(ToString::to_string) {
-            if !message.contains(&cause) {
-                message = format!("{message}: {cause}");
-            }
-        }
-        io::Error::other(message)
-    }
 }

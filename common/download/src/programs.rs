@@ -29,7 +29,8 @@ pub use self::{
     search::check,
     store::release,
 };
-use crate::{FetcherFlags, Progress, subprocess};
+use crate::{FetcherFlags, Progress};
+use mesos_os::subprocess;
 
 /// The variable of a command that holds its [`Request`].
 pub const REQUEST_VARIABLE: &str = "SERVICE_INSTALL";
@@ -72,7 +73,7 @@ impl Programs {
         let wanted = request.clone();
         let key = self.with_store(move |store| store.choose(&wanted, &consumer)).await?;
         if let Some(key) = &key {
-            let failed = crate::context(format!("cannot install {}", request.summary()));
+            let failed = mesos_os::context(format!("cannot install {}", request.summary()));
             self.install(key, request, progress).await.map_err(failed)?;
         }
         // Only now, so that a volume keeps its previous program if the new one cannot be installed.
@@ -102,7 +103,7 @@ impl Programs {
         let job = Job { request, directory: self.store.directory(key), uid: self.flags.program_installer_uid };
         let settings = std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(clients::is_setting));
         let launch = crate::worker(&self.worker, "installer").envs(settings);
-        let run = subprocess::run_reporting(launch, serde_json::to_vec(&job)?, subprocess::memory_file(&[])?, progress);
+        let run = crate::run_reporting(launch, serde_json::to_vec(&job)?, subprocess::memory_file(&[])?, progress);
         let timeout = self.flags.program_install_timeout;
         tokio::time::timeout(timeout, run).await.map_err(|_| timed_out(timeout))?
     }

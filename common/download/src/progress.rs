@@ -8,7 +8,7 @@ use std::{
 
 use parking_lot::Mutex;
 
-use crate::subprocess;
+use mesos_os::subprocess;
 
 /// Longer lines are cut.
 const LINE_MAX: u64 = 512;

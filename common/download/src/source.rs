@@ -15,10 +15,11 @@ use reqwest::{Method, StatusCode};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    FetcherFlags, context,
+    FetcherFlags,
     http::{self, Failure},
-    progress, stall, subprocess,
+    progress, stall,
 };
+use mesos_os::{context, subprocess};
 
 const NAME_MAX: usize = 255;
 

@@ -11,10 +11,8 @@ use std::{
 use nix::sys::{stat::Mode, time::TimeSpec};
 use tar::{Entry, EntryType};
 
-use crate::{
-    attributes::{Attributes, Directories},
-    context, paths,
-};
+use crate::attributes::{Attributes, Directories};
+use mesos_os::{context, paths};
 use pax::Pax;
 
 const BLOCK: usize = 512;
@@ -137,7 +135,7 @@ fn unpack_to<D: Destination>(
     }
 }
 
-/// See [`paths::unpack_entry`].
+/// See [`crate::untar::unpack_entry`].
 pub(crate) fn unpack_one(root: &Path, entry: &mut Entry<'_, impl Read>, target: &Path) -> io::Result<()> {
     match entry.header().entry_type() {
         EntryType::Char | EntryType::Block => Ok(()),
@@ -175,4 +173,14 @@ fn attributes(header: &tar::Header, pax: &Pax, keeps_owners: bool) -> io::Result
     let id = |id: u64| u32::try_from(id).map_err(context(format!("invalid owner {id}")));
     let owner = (id(header.uid()?)?, id(header.gid()?)?);
     Ok(Attributes { mode: header.mode()? & 0o7777, owner: Some(owner), modified })
+}
+
+/// Writes a tar entry to `target`, which [`paths::prepare`] returned and which is free unless both are directories. Skips devices.
+/// Prefer [`unpack`], which also restores the names and attributes of sparse files.
+///
+/// # Errors
+/// A hard link to a file outside `root`, or an I/O error.
+pub fn unpack_entry(root: &Path, entry: &mut tar::Entry<'_, impl Read>, target: &Path) -> io::Result<()> {
+    let unpacked = unpack_one(root, entry, target);
+    unpacked.map_err(|error| context(format!("cannot extract {:?}", entry.path().unwrap_or_default()))(error))
 }

@@ -14,11 +14,12 @@ use nix::unistd::{Gid, Uid, getppid, setgid, setgroups, setuid};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    checksum, context,
+    checksum,
     extract::{self, Format},
     source::{Source, Sources},
-    stall, subprocess, uploads,
+    stall, uploads,
 };
+use mesos_os::{context, subprocess};
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Request {
@@ -38,7 +39,7 @@ pub(crate) struct CacheFile {
 
 /// The main function of `mesos fetcher`.
 pub fn main() -> ExitCode {
-    subprocess::serve(fetch)
+    crate::serve(fetch)
 }
 
 fn fetch(Request { uri, sandbox, user, sources, cache }: Request) -> io::Result<()> {

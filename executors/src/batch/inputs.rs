@@ -22,7 +22,7 @@ use libprocess::{
     os::blocking,
     time::{millis, mins, secs},
 };
-use mesos_download::paths;
+use mesos_os::paths;
 use mesos_protocol::values::Blob;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};

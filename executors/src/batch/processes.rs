@@ -138,7 +138,7 @@ impl Processes {
 impl Drop for Processes {
     fn drop(&mut self) {
         // What cannot be removed now goes with the sandbox.
-        let _ = mesos_download::paths::remove(&self.sandbox.join(copies::DIRECTORY));
+        let _ = mesos_os::paths::remove(&self.sandbox.join(copies::DIRECTORY));
     }
 }
 

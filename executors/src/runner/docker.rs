@@ -27,7 +27,7 @@ use libprocess::{
     },
     time::{millis, secs},
 };
-use mesos_download::subprocess;
+use mesos_os::subprocess;
 use mesos_protocol::{
     checks::IpProtocol,
     container::{IpAddress, NetworkInfo},

@@ -15,7 +15,7 @@ use libprocess::{
         Launch, Output, ProcessId, Signal, descendants, has_children, kill_descendants, me, reap_orphans, signal,
     },
 };
-use mesos_download::subprocess::find_program;
+use mesos_os::subprocess::find_program;
 use mesos_protocol::{status::TaskStatus, task::CommandInfo};
 
 use super::{Boxed, Runner, Started, TaskCommand, probes, top_down};

@@ -50,7 +50,6 @@ pub use flags::{Flags, masters, same_dashes};
 pub use flags::{Planted, with_both_spellings};
 pub use mesos_protocol::messages::MASTER_PORT;
 #[doc(hidden)]
-pub use program::exit_reason;
 pub use program::{main, run, run_with_teardown_timeout};
 pub use roles::RoleSet;
 

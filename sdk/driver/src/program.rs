@@ -124,7 +124,7 @@ where
         Err(libprocess::SpawnError::Failed(why)) => return why,
         Err(error) => return error.into(),
     };
-    let ended = exit_reason(node, &framework).await;
+    let ended = node.exit_reason(&framework).await;
     if let Some(driver) = node.find::<scheduler::Message>("driver") {
         let (mut said, mut over) = (pin!(node.wait_for_exit(&driver)), pin!(node.sleep(teardown_timeout)));
         poll_fn(|cx| match (said.as_mut().poll(cx), over.as_mut().poll(cx)) {
@@ -134,16 +134,6 @@ where
         .await;
     }
     ended
-}
-
-/// Waits for a local actor to exit. Unlike [`Node::ended`], it also returns the reason of an actor that has just exited, as one
-/// does that the master refuses before its starter gets to run again.
-pub async fn exit_reason<M: 'static>(node: &Node, actor: &Pid<M>) -> Exit {
-    let reason = node.wait_for_exit(actor).await;
-    if reason != Exit::NoSuchActor {
-        return reason;
-    }
-    node.exits().last_reason(&actor.address().name).unwrap_or(reason)
 }
 
 #[cfg(test)]
@@ -180,7 +170,7 @@ mod tests {
                 let actor = node.spawn::<Quitter>("quitter", ()).await.unwrap();
                 actor.tell(reason.clone()).unwrap();
                 sim.clock().advance(secs(1)).await;
-                assert_eq!(exit_reason(&node, &actor).await, reason);
+                assert_eq!(node.exit_reason(&actor).await, reason);
             }
         });
     }

@@ -133,7 +133,7 @@ impl Scheduler {
     async fn subscribe(self: &Arc<Self>, node: &Node, mut subscription: Subscription) -> Exit {
         self.complete(&mut subscription.info);
         match node.spawn::<Framework>("framework", (self.clone(), subscription)).await {
-            Ok(actor) => mesos_driver::exit_reason(node, &actor).await,
+            Ok(actor) => node.exit_reason(&actor).await,
             Err(error) => error.into(),
         }
     }

@@ -23,8 +23,9 @@ use std::{
 };
 
 use libprocess::os::blocking;
-use mesos_download::{SingleFlight, context, docker::Missing};
+use mesos_download::{SingleFlight, docker::Missing};
 use mesos_images::{DockerConfig, PULL_LOG};
+use mesos_os::context;
 use mesos_protocol::{
     container::{ContainerInfo, ContainerKind, ImageSource},
     ids::ContainerId,
@@ -210,7 +211,7 @@ impl Docker {
             let key = (image.to_owned(), config.clone());
             let pull = async move {
                 let _permit = pulling.acquire().await;
-                mesos_download::subprocess::run_reporting(command, Vec::new(), log.try_clone()?, &progress).await
+                mesos_download::run_reporting(command, Vec::new(), log.try_clone()?, &progress).await
             };
             async move { pulls.run(key, async { pull.await.map_err(|error| error.to_string()) }).await.map_err(io::Error::other) }
         };

@@ -12,7 +12,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use mesos_download::paths;
+use mesos_os::paths;
 use parking_lot::{Mutex, MutexGuard};
 
 pub use self::results::ResultRetention;

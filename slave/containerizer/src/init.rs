@@ -16,7 +16,7 @@ use libprocess::os::{
     descriptors,
     process::{Signal, allow_huge_pages, become_subreaper, descendants, forbid_dumping, me, signal},
 };
-use mesos_download::subprocess::find_program;
+use mesos_os::subprocess::find_program;
 use nix::{
     sched::{CloneFlags, setns, unshare},
     sys::{

@@ -259,12 +259,12 @@ impl LogSpool {
 
     /// Forgets a file that is archived.
     pub fn remove_file(&self, file: &LogFile) -> io::Result<()> {
-        mesos_download::paths::remove(&self.entry(file))
+        mesos_os::paths::remove(&self.entry(file))
     }
 
     /// Forgets an ended container, whose sandbox may then be collected.
     pub fn remove_container(&self, id: &ContainerId) -> io::Result<()> {
-        mesos_download::paths::remove(&self.directory.join(id.as_str()))
+        mesos_os::paths::remove(&self.directory.join(id.as_str()))
     }
 }
 
@@ -306,7 +306,7 @@ mod tests {
                 fs::remove_file(&path).unwrap();
             }
             writer.keep(&file, 4);
-            mesos_download::paths::remove(&path).unwrap();
+            mesos_os::paths::remove(&path).unwrap();
             writer.advance();
         }
         fs::write(&path, "d").unwrap();

@@ -27,7 +27,7 @@ use std::{
 
 use futures_util::future::join_all;
 use libprocess::{collections::Collect, os::blocking};
-use mesos_download::context;
+use mesos_os::context;
 use mesos_protocol::{
     checks::IpProtocol,
     container::{ContainerInfo, IpAddress, NetworkInfo},
@@ -238,7 +238,7 @@ impl Networks {
                 let _ = umount2(&directory.join(NAMESPACE), MntFlags::MNT_DETACH);
                 // A configuration that could not be added may never be deletable either.
                 if !had_joined {
-                    mesos_download::paths::remove(&directory)?;
+                    mesos_os::paths::remove(&directory)?;
                 }
             }
             outcome

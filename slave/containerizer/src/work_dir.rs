@@ -323,7 +323,7 @@ impl Runtime for WorkDir {
         let base = parent_sandbox.unwrap_or_else(|| self.path.clone());
         let remove = move || {
             let sandboxes = base.join(CONTAINERS);
-            match Dir::open(&sandboxes).and_then(|sandboxes| mesos_download::paths::remove(&sandboxes.entry(id.name()))) {
+            match Dir::open(&sandboxes).and_then(|sandboxes| mesos_os::paths::remove(&sandboxes.entry(id.name()))) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
                 removed => removed.map_err(cannot("remove", &sandboxes.join(id.name()))),
             }

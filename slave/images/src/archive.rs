@@ -7,7 +7,7 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
-use mesos_download::context;
+use mesos_os::context;
 use serde::Deserialize;
 
 use crate::{

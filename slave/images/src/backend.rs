@@ -7,7 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use mesos_download::{context, paths};
+use mesos_os::{context, paths};
 use nix::{
     errno::Errno,
     mount::{MntFlags, MsFlags, mount, umount2},

@@ -3,7 +3,7 @@
 use std::{fmt, io};
 
 use base64::{Engine, prelude::BASE64_STANDARD};
-use mesos_download::context;
+use mesos_os::context;
 use serde_json::{Map, Value, json};
 
 use crate::name::canonical_host;

@@ -9,10 +9,8 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
-use mesos_download::{
-    paths,
-    untar::{self, Destination},
-};
+use mesos_download::untar::{self, Destination};
+use mesos_os::paths;
 use nix::sys::stat::{Mode, SFlag, mknod};
 
 use crate::store::list;

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, io};
 
-use mesos_download::context;
+use mesos_os::context;
 use serde::Deserialize;
 
 use crate::digest::Digest;

@@ -13,7 +13,8 @@ use std::{
 };
 
 use libprocess::os::blocking;
-use mesos_download::{Fetcher, Progress, SingleFlight, context, integrity::Verifier, paths, subprocess};
+use mesos_download::{Fetcher, Progress, SingleFlight, integrity::Verifier};
+use mesos_os::{context, paths, subprocess};
 use mesos_protocol::{
     container::{Image, ImageSource, Secret},
     images::{ImageDigest, Resolution},
@@ -294,10 +295,8 @@ impl Provisioner {
             let log = log.as_ref().and_then(|log| log.try_clone().ok());
             let request = Request { log: log.map(|log| subprocess::share(&mut launch, log)), ..request.clone() };
             let input = serde_json::to_vec(&request).map_err(|error| error.to_string())?;
-            let output = mesos_download::subprocess::memory_file(&[]).map_err(|error| error.to_string())?;
-            mesos_download::subprocess::run_reporting(launch, input, output, progress)
-                .await
-                .map_err(|error| error.to_string())
+            let output = mesos_os::subprocess::memory_file(&[]).map_err(|error| error.to_string())?;
+            mesos_download::run_reporting(launch, input, output, progress).await.map_err(|error| error.to_string())
         };
         let key = (request.key()?, request.use_cache);
         self.pulls.run(key.clone(), pull()).await.map_err(io::Error::other)?;

@@ -12,7 +12,8 @@ use std::{
     time::Duration,
 };
 
-use mesos_download::{compression::decompress, context, integrity, subprocess};
+use mesos_download::{compression::decompress, integrity};
+use mesos_os::{context, subprocess};
 use mesos_protocol::images::ImageDigest;
 use nix::sys::resource::{Resource, setrlimit};
 use serde::{Deserialize, Serialize};
@@ -124,7 +125,7 @@ struct Layers {
 pub fn main() -> ExitCode {
     // Fails only if the limit is lower already.
     let _ = setrlimit(Resource::RLIMIT_DATA, MEMORY_MAX, MEMORY_MAX);
-    subprocess::serve(|request: Request| {
+    mesos_download::serve(|request: Request| {
         // Another pull may have finished since the agent looked.
         if request.use_cache && request.lease_stored()?.is_some() {
             return Ok(());

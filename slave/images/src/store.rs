@@ -25,7 +25,8 @@ use std::{
 };
 
 use libprocess::os::{Durability, FileAccess, checked_json};
-use mesos_download::{context, integrity::Verifier, paths};
+use mesos_download::integrity::Verifier;
+use mesos_os::{context, paths};
 use mesos_protocol::images::ImageDigest;
 use serde::{Deserialize, Serialize};
 

@@ -219,7 +219,7 @@ impl Archive {
         let names = list_files(&self.manifests)?.into_iter().map(|(name, _)| name);
         let manifests: Vec<_> = names.filter(|name| name.ends_with(".json")).collect();
         self.manifest_count.store(manifests.len(), Ordering::Relaxed);
-        let disk_usage = mesos_download::paths::disk_usage(&self.manifests)?;
+        let disk_usage = mesos_os::paths::disk_usage(&self.manifests)?;
         Ok(Scan { manifests, containers: self.spool.scan()?, disk_usage })
     }
 

@@ -7,6 +7,9 @@ use std::process::Command;
 use mesos_conformance::source;
 use mesos_conformance::workspace::{self, Package};
 
+/// The top-level folders, from the bottom. Each uses only those before it.
+const ORDER: [&str; 9] = ["libprocess", "protocol", "common", "executors", "slave", "master", "sdk", "frameworks", "cli"];
+
 /// Which folder may use which others of ours; a folder that is not here is not part of the architecture.
 const EDGES: &[(&str, &[&str])] = &[
     ("libprocess/wire", &[]),
@@ -22,12 +25,16 @@ const EDGES: &[(&str, &[&str])] = &[
     ("common/http-client", &["libprocess"]),
     ("protocol/v1", &["protocol"]),
     ("master/allocator", &["protocol"]),
-    ("slave/containerizer", &["common/download", "slave/images", "common/module", "protocol", "libprocess"]),
-    ("executors", &["common/node", "common/download", "protocol/v1", "common/http-client", "protocol", "libprocess"]),
+    ("slave/containerizer", &["common/download", "common/os", "slave/images", "common/module", "protocol", "libprocess"]),
+    (
+        "executors",
+        &["common/node", "common/download", "common/os", "protocol/v1", "common/http-client", "protocol", "libprocess"],
+    ),
     (
         "slave",
         &[
             "common/download",
+            "common/os",
             "slave/images",
             "common/access",
             "common/http",
@@ -56,7 +63,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("sdk/driver", &["common/node", "common/access", "common/detector", "protocol/v1", "protocol", "libprocess"]),
     ("sdk/task", &["common/node", "common/detector", "protocol", "libprocess"]),
     ("sdk/keyed", &["sdk/task", "libprocess/keyed", "protocol", "libprocess"]),
-    ("common/daemon", &["common/node", "sdk/driver", "common/access", "common/detector", "libprocess"]),
+    ("common/daemon", &["common/node", "common/access", "common/detector", "libprocess"]),
     (
         "sdk/framework",
         &[
@@ -80,6 +87,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "common/detector",
             "sdk/driver",
             "common/download",
+            "common/os",
             "sdk/framework",
             "protocol",
             "common/http",
@@ -113,6 +121,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "sdk/driver",
             "executors",
             "common/download",
+            "common/os",
             "protocol",
             "libprocess",
         ],
@@ -125,6 +134,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "sdk/client",
             "frameworks/discovery",
             "common/download",
+            "common/os",
             "sdk/framework",
             "common/daemon",
             "sdk/driver",
@@ -154,8 +164,8 @@ const EDGES: &[(&str, &[&str])] = &[
         &["sdk/client", "sdk/framework", "sdk/driver", "libprocess/raft", "common/http-client", "protocol", "libprocess"],
     ),
     ("common/http", &["common/access", "protocol/v1", "protocol", "libprocess"]),
-    ("common/download", &["common/http-client", "protocol", "libprocess"]),
-    ("slave/images", &["common/download", "protocol", "libprocess"]),
+    ("common/download", &["common/os", "common/http-client", "protocol", "libprocess"]),
+    ("slave/images", &["common/download", "common/os", "protocol", "libprocess"]),
     (
         "frameworks/discovery",
         &["sdk/driver", "common/access", "common/detector", "common/http-client", "protocol", "libprocess"],
@@ -175,6 +185,22 @@ const EDGES: &[(&str, &[&str])] = &[
         ],
     ),
     ("common/workspace-hack", &[]),
+    ("common/os", &["libprocess"]),
+    (
+        "sdk/kit",
+        &[
+            "sdk/framework",
+            "sdk/driver",
+            "master",
+            "slave",
+            "slave/containerizer",
+            "executors",
+            "common/access",
+            "common/module",
+            "protocol",
+            "libprocess",
+        ],
+    ),
     ("cli/memory", &["libprocess"]),
     ("cli/sources", &[]),
     ("cli", EVERYTHING),
@@ -182,6 +208,7 @@ const EDGES: &[(&str, &[&str])] = &[
 
 /// Every crate; `tests/` may use them all too.
 const EVERYTHING: &[&str] = &[
+    "sdk/kit",
     "libprocess/wire",
     "libprocess",
     "libprocess/raft",
@@ -212,6 +239,7 @@ const EVERYTHING: &[&str] = &[
     "frameworks/events",
     "slave/images",
     "common/download",
+    "common/os",
     "common/http",
     "common/http-client",
     "common/access",
@@ -380,7 +408,9 @@ fn plain_alternative(line: &str, next: &str) -> Option<&'static str> {
 #[test]
 fn frameworks_and_cli_use_plain_statements() {
     let root = workspace::root();
-    let files = ["frameworks", "cli"].map(|folder| source::files(&root.join(folder)).unwrap()).concat();
+    let libraries = ["sdk/client", "sdk/driver", "sdk/framework", "sdk/java", "sdk/keyed", "sdk/task", "common/daemon"];
+    let folders = [&["frameworks", "examples", "cli"][..], &libraries].concat();
+    let files = Vec::from_iter(folders.iter().map(|folder| source::files(&root.join(folder)).unwrap())).concat();
     assert!(files.len() > 100, "only {} files were found", files.len());
     let mut wrong = Vec::new();
     for file in files {
@@ -525,7 +555,7 @@ fn reads_untyped_json(line: &str) -> bool {
 #[test]
 fn commands_of_frameworks_read_typed_replies() {
     assert!(reads_untyped_json(r#"shown["id"] = reply["id"];"#) && !reads_untyped_json(r#"shown["id"] = json!(["a"]);"#));
-    let mut wrong = code_lines("frameworks");
+    let mut wrong = [code_lines("frameworks"), code_lines("sdk/client")].concat();
     wrong.retain(|(path, line)| {
         let is_command = path.contains("/src/commands") || path.starts_with("sdk/client/");
         is_command && path != "sdk/client/src/json.rs" && reads_untyped_json(line)
@@ -540,6 +570,17 @@ fn compiled_packages(selection: &str, edges: &str) -> BTreeSet<String> {
     let output = cargo.current_dir(workspace::root()).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8_lossy(&output.stdout).lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect()
+}
+
+#[test]
+fn folders_use_only_those_below() {
+    let level = |folder: &str| ORDER.iter().position(|top| folder.split('/').next() == Some(top)).expect(folder);
+    for (folder, used) in EDGES {
+        assert!(folder.matches('/').count() <= 1, "{folder} is more than one level down");
+        for other in *used {
+            assert!(level(other) <= level(folder), "{folder} may not use {other}, which is above it in {ORDER:?}");
+        }
+    }
 }
 
 #[test]

@@ -6,12 +6,13 @@ use std::{
     path::Path,
 };
 
+use libprocess::os::{Durability, FileAccess, replace_file};
 use mesos_sources::{FILES, LIBRARIES};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
-use super::{Files, lock, write_files};
+use super::{Files, lock, manifests, write_files};
 use crate::{failure::Failure, output};
 
 /// Not below `vendor`, which `cargo vendor` clears.
@@ -21,7 +22,6 @@ const FORMAT: u32 = 1;
 const RELEASE: &str = env!("CARGO_PKG_VERSION");
 /// Cargo creates the last two if it runs in the directory.
 const UNRECORDED: [&str; 3] = [RECORD, "Cargo.lock", "target"];
-const MAX_MEMBER_DEPTH: u32 = 4;
 const MAX_NAMED_FILES: usize = 5;
 
 /// What was written, so that edits can be found.
@@ -43,19 +43,6 @@ pub(super) fn named_in(manifest: &str) -> Result<Vec<&'static str>, Failure> {
         known.iter().copied().find(|directory| *directory == path).ok_or_else(unknown)
     };
     paths.map(|(_, rest)| rest.trim_matches('/')).filter(|path| !path.is_empty()).map(find).collect()
-}
-
-/// The manifests of a workspace's members, as one text.
-fn manifests_below(directory: &Path, depth: u32) -> String {
-    let mut text = String::new();
-    for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
-        if depth > 0 && ![".git", "target", "third_party", "vendor"].iter().any(|name| entry.file_name() == *name) {
-            text.push('\n');
-            text += &fs::read_to_string(entry.path().join("Cargo.toml")).unwrap_or_default();
-            text += &manifests_below(&entry.path(), depth - 1);
-        }
-    }
-    text
 }
 
 /// The contents of [`DIRECTORY`]: a workspace of these libraries and their dependencies.
@@ -98,12 +85,16 @@ pub(super) fn upgrade(as_json: bool) -> Result<(), Failure> {
             "this crate takes its libraries from a directory above; change to the top directory of your project",
         ));
     }
-    let mut wanted = named_in(&(manifest + &manifests_below(Path::new("."), MAX_MEMBER_DEPTH)))?;
+    let manifests = manifests::read_all();
+    let mut wanted = Vec::new();
+    for manifest in &manifests {
+        wanted.extend(named_in(&manifest.text)?);
+    }
     if Path::new(DIRECTORY).exists() {
         let record = read_unedited()?;
         // Other crates of the project may use them.
-        let directories = LIBRARIES.iter().map(|library| library.directory);
-        wanted.extend(directories.filter(|directory| record.files.contains_key(&format!("{directory}/Cargo.toml"))));
+        let copied = record.files.keys().filter(|path| path.ends_with("/Cargo.toml"));
+        wanted.extend(copied.filter_map(|path| manifests::current_directory(&Path::new(DIRECTORY).join(path))));
     }
     if wanted.is_empty() {
         return Err(Failure::new(format!(
@@ -112,6 +103,10 @@ pub(super) fn upgrade(as_json: bool) -> Result<(), Failure> {
         )));
     }
     replace(&files(wanted)).map_err(|error| Failure::new(format!("cannot write {DIRECTORY}: {error}")))?;
+    for manifest in manifests.iter().filter(|manifest| manifest.is_outdated) {
+        replace_file(&manifest.path, manifest.text.as_bytes(), FileAccess::Umask, Durability::Synced)
+            .map_err(|error| Failure::new(format!("cannot update the paths in {}: {error}", manifest.path.display())))?;
+    }
     lock::update(Path::new("."), as_json);
     match as_json {
         true => output::json(&json!({ "directory": DIRECTORY, "release": RELEASE })),

@@ -51,7 +51,7 @@ fn run_cargo(project: &Path, network: Network) -> io::Result<()> {
         cargo.arg("--offline");
     }
     let ended = cargo.current_dir(project).stdin(Stdio::null()).output();
-    let ended = ended.map_err(mesos_download::context("cannot run cargo"))?;
+    let ended = ended.map_err(mesos_os::context("cannot run cargo"))?;
     if ended.status.success() {
         return Ok(());
     }

@@ -15,9 +15,9 @@ use zip::{ExtraField, System, ZipArchive, read::ZipFile};
 use super::Sandbox;
 use crate::{
     attributes::{Attributes, Directories},
-    context, paths,
     untar::Destination,
 };
+use mesos_os::{context, paths};
 
 const LINK_MAX: u64 = 4096;
 

@@ -18,7 +18,8 @@ use libprocess::{
 };
 
 use super::Request;
-use crate::{context, progress};
+use crate::progress;
+use mesos_os::context;
 
 const MAVEN: &str = "maven=3.9";
 const COPY_DEPENDENCIES: &str = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies";

@@ -28,7 +28,8 @@ use super::{
     search,
     store::{CHECKSUMS, INSTALLED},
 };
-use crate::{context, integrity, paths, progress, subprocess};
+use crate::{integrity, progress};
+use mesos_os::{context, paths, subprocess};
 
 /// The conda prefix in an installation's directory.
 pub(super) const PREFIX: &str = "env";
@@ -43,7 +44,7 @@ pub(super) struct Job {
 
 /// The main function of `mesos installer`.
 pub fn main() -> ExitCode {
-    subprocess::serve(|job: Job| install(&job))
+    crate::serve(|job: Job| install(&job))
 }
 
 fn install(Job { request, directory, uid }: &Job) -> io::Result<()> {

@@ -9,7 +9,7 @@ use std::{
 use nix::unistd::Uid;
 
 use super::{Query, Request, Verdict, store::Store};
-use crate::subprocess::find_program;
+use mesos_os::subprocess::find_program;
 
 pub(super) const NO_CLIENT: &str = "the agent has no micromamba, mamba or conda on its PATH; download micromamba to its host and run \
      `sudo install micromamba /usr/local/bin/`, or use your own copy of the program with `--set path=DIRECTORY`, url or image";

@@ -24,7 +24,8 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use super::{Consumer, Request, search};
-use crate::{context, integrity::Verifier, paths};
+use crate::integrity::Verifier;
+use mesos_os::{context, paths};
 
 pub(super) const INSTALLED: &str = "installed";
 pub(super) const CHECKSUMS: &str = "checksums";

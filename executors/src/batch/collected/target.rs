@@ -12,7 +12,7 @@ use std::{
 
 use glob::{MatchOptions, Pattern};
 use libprocess::collections::LookupMap;
-use mesos_download::paths;
+use mesos_os::paths;
 use nix::libc::O_NOFOLLOW;
 
 use super::{Entry, origin};

@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use mesos_download::context;
+use mesos_os::context;
 use mesos_protocol::units::display_bytes;
 
 use super::{Failure, Request};

@@ -13,7 +13,7 @@ use std::{
 };
 
 use libprocess::collections::LookupMap;
-use mesos_download::{context, paths};
+use mesos_os::{context, paths};
 use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify, WatchDescriptor};
 use parking_lot::Mutex;
 

@@ -8,7 +8,7 @@ use std::{
     sync::OnceLock,
 };
 
-use mesos_download::{context, paths};
+use mesos_os::{context, paths};
 
 use super::{
     Failure, cannot,

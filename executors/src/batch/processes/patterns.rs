@@ -8,7 +8,7 @@ use std::{
 };
 
 use glob::Pattern;
-use mesos_download::{context, paths};
+use mesos_os::{context, paths};
 
 /// The components of each pattern.
 pub(super) struct Patterns(Vec<Vec<Pattern>>);

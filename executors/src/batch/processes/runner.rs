@@ -14,7 +14,7 @@ use libprocess::{
     Reply,
     os::process::{Signal, descendants, look_up, signal},
 };
-use mesos_download::paths;
+use mesos_os::paths;
 use nix::{
     libc::WNOHANG,
     poll::PollTimeout,

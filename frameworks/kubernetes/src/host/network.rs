@@ -10,7 +10,7 @@ use libprocess::{
     Exit,
     os::{Durability, FileAccess, process::Launch},
 };
-use mesos_download::subprocess;
+use mesos_os::subprocess;
 use serde_json::{Value, json};
 
 use super::peers::View;

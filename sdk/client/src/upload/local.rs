@@ -7,8 +7,9 @@ use std::{
     path::Path,
 };
 
-use mesos_download::{context, upload_mode};
+use mesos_download::upload_mode;
 use mesos_framework::upload::content_of;
+use mesos_os::context;
 use mesos_protocol::uploads::{Kind, MAX_FILE_BYTES, Upload};
 
 /// A file, or a packed directory, with its checksum.

@@ -3,7 +3,7 @@
 use std::{ffi::OsString, io, path::absolute, time::Duration};
 
 use libprocess::os::process::Launch;
-use mesos_download::subprocess;
+use mesos_os::subprocess;
 use serde::{Deserialize, Serialize};
 
 use super::DockerFlags;

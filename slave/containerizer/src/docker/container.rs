@@ -100,7 +100,7 @@ impl DockerContainer {
             Err(error) if Missing::of(&error) != Some(Missing::Container) => {
                 refuse(format!("cannot remove the Docker container {}: {error}", self.name))
             }
-            _ => mesos_download::paths::remove(&self.directory),
+            _ => mesos_os::paths::remove(&self.directory),
         }
     }
 
@@ -147,7 +147,7 @@ pub(crate) async fn update(monitor: &Monitor, wanted: &Allocation) -> io::Result
         let limits = options::limits(&monitor.work_dir.shared.flags, wanted, Some(serde_json::from_str(&memory)?));
         docker.client.call(docker.client.command(["update"]).args(limits).arg(&docker.name)).await
     };
-    resize.await.map(drop).map_err(mesos_download::context("cannot resize the Docker container"))
+    resize.await.map(drop).map_err(mesos_os::context("cannot resize the Docker container"))
 }
 
 #[cfg(test)]

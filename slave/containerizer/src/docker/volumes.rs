@@ -8,7 +8,7 @@ use std::{
 };
 
 use libprocess::os::process::Account;
-use mesos_download::paths::relative;
+use mesos_os::paths::relative;
 use mesos_protocol::container::{ContainerInfo, MountPropagation, SandboxOwner, Volume, VolumeMode, VolumeSource};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use mesos_download::paths;
+use mesos_os::paths;
 
 /// Where the batch executor keeps the output and the collected files of its tasks.
 const DIRECTORY: &str = ".batch";

@@ -4,7 +4,7 @@
 use std::{io, time::Duration};
 
 use libprocess::os::process::Launch;
-use mesos_download::{context, subprocess};
+use mesos_os::{context, subprocess};
 use serde_json::{Value, json};
 
 use super::plugin::{Attachment, search_path, within};

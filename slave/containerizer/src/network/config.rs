@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fs, io, path::Path};
 
-use mesos_download::context;
+use mesos_os::context;
 use mesos_protocol::{checks::IpProtocol, container::NetworkInfo};
 use serde_json::{Value, json};
 

@@ -7,7 +7,7 @@ use std::{
 };
 
 use libprocess::os::process::Launch;
-use mesos_download::{context, subprocess};
+use mesos_os::{context, subprocess};
 use mesos_protocol::{ids::ContainerId, units::display_duration};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -85,9 +85,9 @@ impl Runner<'_> {
         if let Some(result) = result {
             input["prevResult"] = result.clone();
         }
-        let stdout = mesos_download::subprocess::memory_file(&[])?;
+        let stdout = mesos_os::subprocess::memory_file(&[])?;
         let ran = within(self.timeout, subprocess::run_into(launch, serde_json::to_vec(&input)?, stdout.try_clone()?)).await;
-        let output = mesos_download::subprocess::tail(&stdout, RESULT_MAX)?;
+        let output = mesos_os::subprocess::tail(&stdout, RESULT_MAX)?;
         let Err(error) = ran else { return Ok(output) };
         let reported: Value = serde_json::from_slice(&output).unwrap_or_default();
         let parts: Vec<_> = ["msg", "details"].iter().filter_map(|member| reported[member].as_str()).collect();

@@ -11,7 +11,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use mesos_download::paths::{disk_usage, remove};
+use mesos_os::paths::{disk_usage, remove};
 
 use crate::record::cannot;
 

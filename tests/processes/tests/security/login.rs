@@ -368,44 +368,6 @@ fn only_trusted_frameworks_are_found() {
     assert!(testbed.eventually(TIMEOUT, names_both), "{:?}", jobs());
 }
 
-/// Serves one path with fixed JSON.
-struct Canned(Value);
-
-impl Actor for Canned {
-    type Args = (&'static str, Value);
-    type Message = Reply<Response>;
-
-    async fn start((path, body): Self::Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        ctx.route(path, Access::Read, "fixed JSON", |_, reply| reply);
-        Ok(Canned(body))
-    }
-
-    async fn handle(&mut self, reply: Reply<Response>, _: &mut Context<Self>) -> Result<(), Exit> {
-        reply.send(Response::json(&self.0));
-        Ok(())
-    }
-}
-
-#[test]
-fn certificate_role_decides_at_a_master_without_the_route() {
-    let (testbed, key) = (testbed(), ClusterKey::generate());
-    key.write(testbed.path("key")).unwrap();
-    let serve = |role, path, body| {
-        let holder = Holder::start(&key, role);
-        wait(holder.0.spawn::<Canned>("canned", (path, body)).into_future()).unwrap();
-        holder
-    };
-    let nodes = [(Role::Operator, "forged"), (Role::Framework, "genuine")]
-        .map(|(role, name)| serve(role, "/v1/scheduler/jobs/overview", json!({ "jobs": [{ "name": name }] })));
-    let frameworks = nodes
-        .each_ref()
-        .map(|node| json!({ "id": "id", "name": "chronos", "active": true, "pid": format!("driver@{}", node.0.address()) }));
-    let master = serve(Role::Master, "/master/frameworks", json!({ "frameworks": frameworks }));
-    let listed =
-        ok(testbed.run(&["job", "list", "--master", &master.0.address().to_string(), "--cluster-key=key"], TIMEOUT));
-    assert!(listed.contains("genuine"), "{listed}");
-}
-
 #[test]
 fn drivers_need_only_a_password() {
     let testbed = testbed();

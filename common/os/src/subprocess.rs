@@ -2,10 +2,9 @@
 
 use std::{
     fs::File,
-    io::{self, Write},
+    io,
     os::unix::fs::FileExt,
     path::{Path, PathBuf},
-    process::ExitCode,
 };
 
 use libprocess::os::{
@@ -16,16 +15,14 @@ use nix::{
     sys::{
         memfd::{MFdFlags, memfd_create},
         signal::killpg,
-        stat::{Mode, umask},
     },
     unistd::Pid,
 };
-use serde::de::DeserializeOwned;
 
 const STDOUT_MAX: u64 = 16 << 20;
 
 /// Keeps error messages small enough for a status update.
-const STDERR_MAX: usize = 2000;
+pub const STDERR_MAX: usize = 2000;
 
 /// Kills a process group when dropped.
 struct Group(ProcessId);
@@ -68,27 +65,6 @@ pub async fn run_into(launch: Launch, input: Vec<u8>, stdout: File) -> io::Resul
         "" => format!("the process {}", describe_status(status)),
         message => message.to_owned(),
     }))
-}
-
-/// Like [`run_into`], for a process that prints its progress. `stdout` must be readable.
-pub async fn run_reporting(launch: Launch, input: Vec<u8>, stdout: File, progress: &crate::Progress) -> io::Result<()> {
-    progress.follow(stdout.try_clone()?);
-    run_into(launch, input, stdout).await
-}
-
-/// The main function of a worker: handles the JSON request on stdin, and reports an error the way [`run`] expects it.
-pub fn serve<R: DeserializeOwned>(handle: impl FnOnce(R) -> io::Result<()>) -> ExitCode {
-    // If a download exhausts memory, the kernel should kill this process and no task.
-    let _ = std::fs::write("/proc/self/oom_score_adj", "1000");
-    mesos_http_client::install_tls_provider();
-    umask(Mode::from_bits_truncate(0o022));
-    let request = serde_json::from_reader(io::stdin().lock());
-    let Err(error) = request.map_err(crate::context("this command is internal to the agent")).and_then(handle) else {
-        return ExitCode::SUCCESS;
-    };
-    let message = error.to_string().replace(char::is_control, " ");
-    let _ = io::stderr().write_all(&message.as_bytes()[..message.len().min(STDERR_MAX)]);
-    ExitCode::FAILURE
 }
 
 /// Passes a file to a process, and returns the path under which that process can open it.

@@ -2,12 +2,12 @@
 
 use std::{
     fs::{self, Permissions},
-    io::{self, Read},
+    io,
     os::unix::fs::PermissionsExt,
     path::{Component, Path, PathBuf},
 };
 
-use crate::{context, untar};
+use crate::context;
 
 /// `path` without a leading `/` or `.`.
 ///
@@ -76,14 +76,4 @@ pub fn disk_usage(path: &Path) -> io::Result<f64> {
 /// Whether `path` is a directory and not a link to one.
 pub fn is_dir(path: &Path) -> bool {
     path.symlink_metadata().is_ok_and(|found| found.is_dir())
-}
-
-/// Writes a tar entry to `target`, which [`prepare`] returned and which is free unless both are directories. Skips devices.
-/// Prefer [`untar::unpack`], which also restores the names and attributes of sparse files.
-///
-/// # Errors
-/// A hard link to a file outside `root`, or an I/O error.
-pub fn unpack_entry(root: &Path, entry: &mut tar::Entry<'_, impl Read>, target: &Path) -> io::Result<()> {
-    let unpacked = untar::unpack_one(root, entry, target);
-    unpacked.map_err(|error| context(format!("cannot extract {:?}", entry.path().unwrap_or_default()))(error))
 }
