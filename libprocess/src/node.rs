@@ -37,7 +37,7 @@ pub use self::{
 use crate::{
     node::dead_letters::DeadLetters,
     runtime::{
-        actor::Inspection,
+        actor::{Exit, Inspection},
         engine::{
             Job,
             handles::{Clock, Random},

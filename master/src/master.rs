@@ -108,7 +108,7 @@ pub(crate) enum Effect {
     /// Sends this to a connected agent, in order with its other messages.
     Executors(AgentId, mesos_protocol::messages::executors::ToAgent),
     /// Launches tasks on a connected agent, with the values of the secrets that they reference.
-    LaunchWithSecrets(AgentId, mesos_access::secrets::messages::ToAgent),
+    LaunchWithSecrets(AgentId, mesos_access::secrets::messages::Launch, mesos_access::secrets::Values),
     /// Ask the hooks about the waiting launch with this ticket; then [`Master::on_reviewed`].
     Review(AgentId, u64),
     /// Send to a connected framework.

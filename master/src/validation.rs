@@ -213,14 +213,6 @@ fn checks(task: &TaskInfo, owner: &str) -> Result<(), String> {
     }
 }
 
-pub(crate) fn has_secrets(command: &CommandInfo) -> bool {
-    command.environment.iter().any(|variable| !is_plain(&variable.value))
-}
-
-fn is_plain(value: &VariableValue) -> bool {
-    matches!(value, VariableValue::Plain(_))
-}
-
 fn has_nul(text: &str) -> bool {
     text.contains('\0')
 }

@@ -4,12 +4,7 @@
 
 use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
-use libprocess::{
-    ConnectError,
-    conditions::{Condition, MAX_CLOCK_SKEW, Monitor, TICK},
-    prelude::*,
-    time::hours,
-};
+use libprocess::{conditions::{Condition, MAX_CLOCK_SKEW, Monitor, TICK}, prelude::*, time::hours};
 use mesos_protocol::{
     ids::AgentId,
     messages::conditions::{self, GetTime, REPORT_INTERVAL, Report},

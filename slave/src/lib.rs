@@ -67,7 +67,7 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 use libprocess::prelude::*;
-use mesos_containerizer::{Launcher, Machine, actors, host::Host};
+use mesos_containerizer::{Launcher, Machine, actors};
 use mesos_detector::Detector;
 use mesos_protocol::agent::{AgentCapability, AgentInfo};
 

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
-use libprocess::{Address, AskError, Node, Role, time::millis};
+use libprocess::{Address, AskError, Node, Role};
 use mesos_protocol::messages::{
     ResolveMasters,
     leadership::{ACTOR, Leadership, Request},

@@ -43,7 +43,7 @@ use libprocess::os::{
     blocking,
     process::{Account, Launch},
 };
-use mesos_os::{context, paths, subprocess};
+use mesos_os::subprocess;
 use mesos_protocol::task::Uri;
 use tokio::sync::Semaphore;
 
@@ -239,7 +239,7 @@ impl Fetcher {
         let mut launch = worker(&self.program, "fetcher");
         let cache = cache.map(|(file, is_filled)| CacheFile { path: subprocess::share(&mut launch, file), is_filled });
         let input = serde_json::to_vec(&Request { cache, ..request.clone() })?;
-        subprocess::run_reporting(launch, input, subprocess::memory_file(&[])?, progress).await
+        run_reporting(launch, input, subprocess::memory_file(&[])?, progress).await
     }
 }
 

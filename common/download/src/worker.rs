@@ -19,7 +19,7 @@ use crate::{
     source::{Source, Sources},
     stall, uploads,
 };
-use mesos_os::{context, subprocess};
+use mesos_os::context;
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Request {

@@ -1,10 +1,10 @@
 //! A value of a [`Wire`] type that travels or is stored outside a mailbox, and may be read by another build of its program.
 
 use libprocess::{
-    RoundTripError, Wire, WireType, check_round_trip,
+    RoundTripError, Wire, check_round_trip,
     codec::{self, CodecError},
     wire::{
-        WireType::decode,
+        WireType,
         layout::{Layout, LayoutError},
     },
 };
@@ -69,7 +69,7 @@ impl Encoded {
         }
         let layout = self.layout.as_deref().map(Layout::parse).transpose()?;
         WireType::of::<T>().check_sent(self.version, layout.as_deref())?;
-        Ok(decode(self.version, &self.bytes)?)
+        Ok(WireType::decode(self.version, &self.bytes)?)
     }
 }
 

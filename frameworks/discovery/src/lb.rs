@@ -182,10 +182,12 @@ impl Config {
         !self.ssl_certs.is_empty() || self.acme.is_enabled()
     }
 
+    /// Whether the balancer must reach the masters.
     pub fn needs_masters(&self) -> bool {
         self.acme.is_enabled() || !self.frameworks.is_empty()
     }
 
+    /// Names the masters, as `--master` does.
     pub fn set_masters(&mut self, masters: &str) {
         self.masters = Some(masters.to_owned());
     }

@@ -113,7 +113,7 @@ async fn run(Probe { host, port, scheme, path, timeout, .. }: &Probe) -> ProbeRe
     fetch.max_bytes = MAX_BODY_BYTES;
     fetch.accepts_partial_body = true;
     fetch.is_insecure = true;
-    let Fetched { status, content_type, body, .. } = fetch.send().await?;
+    let Fetched { status, content_type, body, .. } = fetch.execute().await.map_err(|error| error.to_string())?;
     Ok(ProbeResponse { status, content_type, body })
 }
 

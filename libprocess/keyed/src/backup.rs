@@ -16,14 +16,7 @@ mod protocol;
 mod removed;
 mod restore;
 
-use std::{
-    io,
-    net::SocketAddr,
-    path::{Path, PathBuf},
-    pin::pin,
-    sync::Arc,
-    time::Duration,
-};
+use std::{io, net::SocketAddr, path::{Path, PathBuf}, pin::pin, time::Duration};
 
 use futures_util::future::{Either, select};
 use libprocess::prelude::*;

@@ -1,5 +1,6 @@
 //! Scheduled unavailability of agents, and inverse offers that ask frameworks to vacate them in time.
 
+#[cfg(test)]
 use std::collections::BTreeMap;
 use std::time::Duration;
 

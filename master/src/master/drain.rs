@@ -6,7 +6,7 @@ use libprocess::{Address, collections::Collect};
 use mesos_protocol::agent::AgentInfo;
 use mesos_protocol::ids::AgentId;
 use mesos_protocol::labels::{COOPERATIVE, TaskLabel};
-use mesos_protocol::messages::{master_agent, operations};
+use mesos_protocol::messages::operations;
 use mesos_protocol::status::Reason;
 
 use super::{Effect, Master, Timer, Waiting};

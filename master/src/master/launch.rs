@@ -159,7 +159,7 @@ impl Master {
         };
         match launch {
             _ if !values.is_empty() => {
-                self.effect(Effect::LaunchWithSecrets(agent_id, secrets::ToAgent::Launch { launch, values }))
+                self.effect(Effect::LaunchWithSecrets(agent_id, launch, values))
             }
             secrets::Launch::Command(message) => self.tell_agent(&agent_id, message),
             secrets::Launch::Executor(message) => self.effect(Effect::Executors(agent_id, message)),

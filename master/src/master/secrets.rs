@@ -4,14 +4,12 @@ use mesos_access::secrets::{HasSecrets, Place, SecretName, Values};
 use mesos_protocol::SecretUrl;
 use mesos_protocol::container::Secret;
 use mesos_protocol::executor::ExecutorInfo;
-use mesos_protocol::ids::AgentId;
 use mesos_protocol::roles::Role;
 use mesos_protocol::status::{Reason, TaskState};
 use mesos_protocol::task::TaskInfo;
 
 use super::Master;
 use super::launch::Refusal;
-use crate::state::TaskKey;
 
 /// For all references of one launch together.
 const MAX_LAUNCH_BYTES: usize = 1 << 20;

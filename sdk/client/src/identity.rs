@@ -1,14 +1,10 @@
 //! Who a command's caller is to the masters, and the role and user that a member's tasks get by default.
 
-use libprocess::http::Request;
 use mesos_access::policy::{Grant, User};
 use mesos_protocol::roles::Role;
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    failure::Failure,
-    remote::{ANSWER_MAX, Remote},
-};
+use crate::{failure::Failure, remote::Remote};
 
 const WHOAMI: &str = "/master/auth/whoami";
 

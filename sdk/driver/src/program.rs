@@ -3,7 +3,7 @@
 use std::{future::poll_fn, pin::pin, process::ExitCode, task::Poll, time::Duration};
 
 use clap::{Args, Command, FromArgMatches, error::ErrorKind};
-use libprocess::{Actor, Exit, Node, Pid, os::blocking, time::secs};
+use libprocess::{Actor, Exit, Node, os::blocking, time::secs};
 
 use crate::{
     Event,

@@ -315,7 +315,7 @@ impl<F: Framework> Host<F> {
             ctx.without_deadline(|ctx| ctx.pipe(running, resume));
         }
         while let Some((key, fetch)) = self.instance.step.fetches.start() {
-            ctx.without_deadline(|ctx| ctx.pipe(fetch.send(), move |result| Message::Fetched(key, result)));
+            ctx.without_deadline(|ctx| ctx.pipe(fetch.execute(), move |result| Message::Fetched(key, result.map_err(|error| error.to_string()))));
         }
     }
 

@@ -13,7 +13,7 @@ use std::{
 };
 
 use mesos_download::{compression::decompress, integrity};
-use mesos_os::{context, subprocess};
+use mesos_os::context;
 use mesos_protocol::images::ImageDigest;
 use nix::sys::resource::{Resource, setrlimit};
 use serde::{Deserialize, Serialize};

@@ -87,7 +87,7 @@ impl Site {
 
     /// The status is 0 if Marathon is unreachable.
     fn send(&self, request: Request) -> (u16, Value) {
-        let response = wait(self.client.send(&format!("http://{}", self.marathon), request, TIMEOUT));
+        let response = wait(self.client.request(&format!("http://{}", self.marathon), request, TIMEOUT));
         response.map_or((0, Value::Null), |response| {
             (response.status, serde_json::from_slice(&response.body).unwrap_or_default())
         })

@@ -275,6 +275,7 @@ impl User {
         self.administrator
     }
 
+    /// Whether the user has the grant `balancer`.
     pub fn is_balancer(&self) -> bool {
         self.balancer
     }

@@ -29,7 +29,7 @@ use super::{
     store::{CHECKSUMS, INSTALLED},
 };
 use crate::{integrity, progress};
-use mesos_os::{context, paths, subprocess};
+use mesos_os::{context, paths};
 
 /// The conda prefix in an installation's directory.
 pub(super) const PREFIX: &str = "env";

@@ -44,7 +44,7 @@ pub(crate) async fn run((node, bridge): (Node, Handle<Kubernetes>)) -> Result<()
         for Round { pods, reads } in bridge.apply(|bridge, _| bridge.plan_refresh()).await? {
             let mut objects = Objects::default();
             for (reference, fetch) in reads {
-                objects.insert(&reference, client::object(fetch.send().await));
+                objects.insert(&reference, client::object(fetch.execute().await.map_err(|error| error.to_string())));
             }
             let objects = Arc::new(objects);
             for key in pods {

@@ -7,7 +7,7 @@ use std::{collections::VecDeque, net::SocketAddr, sync::Arc, time::Duration};
 use libprocess::{
     hosted::Pause,
     prelude::*,
-    wire::{self, EncodedReply, Reply::pair_until as reply_until},
+    wire::{self, EncodedReply},
 };
 use libprocess_raft::table::Charge;
 use serde_bytes::ByteBuf;
@@ -91,7 +91,7 @@ pub(super) fn counted_reply(
     responder: &Arc<Responder>,
     deadline: Option<Duration>,
 ) -> (EncodedReply, wire::Answer<Sent>) {
-    let (reply, answer) = reply_until(deadline);
+    let (reply, answer) = Reply::pair_until(deadline);
     // Weak, because an actor that keeps a reply after its caller has gone must still be able to sleep.
     let responder = Arc::downgrade(responder);
     (reply.adapt(move |bytes| (count(bytes, &budget), responder.upgrade().map(|responder| responder.current()))), answer)

@@ -105,8 +105,8 @@ impl<I: Wire> StreamConfig<I> {
 
     /// Adds a projection, whose progress is stored under `name`. A new name starts with all items that the streams still hold.
     pub fn projection(mut self, name: &str, projection: impl Projection<I>) -> Self {
-        let erased = Box::new(Typed { projection, item: PhantomData });
-        self.streams.projections.push(NamedProjection { name: name.into(), erased: Arc::from(erased) });
+        let erased = Typed { projection, item: PhantomData };
+        self.streams.projections.push(NamedProjection { name: name.into(), erased: Arc::new(erased) });
         self
     }
 

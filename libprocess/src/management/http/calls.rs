@@ -20,8 +20,9 @@ use std::{
 };
 
 use libprocess_wire::{
+    Reply,
     Address, AskError, Dropped, JsonReply, Pid,
-    Reply::pair_until as reply_until,
+    
     Runtime, Subject, Term, dropping_because,
     layout::{Interface, Method},
 };
@@ -325,7 +326,7 @@ async fn serve(core: Arc<NodeCore>, request: Request) -> Result<Response, Failur
     }
     let body = decode::body(&request.body)?;
 
-    let (reply, answer) = reply_until(Some(call.term.ends));
+    let (reply, answer) = Reply::pair_until(Some(call.term.ends));
     let diagnosis = (target.deliver)(&node, &request, &call, method, body, reply)?;
     match within(&core, call.term.ends.saturating_sub(call.term.asked), answer).await {
         Ok(Ok(text)) => Ok(json_text(text)),

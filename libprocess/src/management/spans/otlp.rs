@@ -79,7 +79,7 @@ impl SpanSink for OtlpHttp {
         let request = Request::post("/v1/traces", &otlp(&self.service, &spans));
         let (client, collector) = (self.client.clone(), self.collector.clone());
         Box::pin(async move {
-            let response = client.send(&collector, request, WITHIN).await?;
+            let response = client.request(&collector, request, WITHIN).await.map_err(|error| error.to_string())?;
             match response.is_success() {
                 true => Ok(()),
                 false => {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use mesos_protocol::container::Volume;
 use mesos_protocol::ids::{AgentId, FrameworkId};
 use mesos_protocol::offer::Filters;
-use mesos_protocol::resources::{Conversion, DiskInfo, DiskSource, Reservation, Resource, Resources};
+use mesos_protocol::resources::{DiskInfo, DiskSource, Reservation, Resource, Resources};
 use mesos_protocol::roles::Role;
 use mesos_protocol::values::MiB;
 

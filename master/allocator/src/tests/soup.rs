@@ -6,7 +6,7 @@ use mesos_protocol::agent::Unavailability;
 use mesos_protocol::container::Volume;
 use mesos_protocol::ids::{AgentId, FrameworkId};
 use mesos_protocol::offer::Filters;
-use mesos_protocol::resources::{Conversion, DiskInfo, Reservation, Resource, Resources};
+use mesos_protocol::resources::{DiskInfo, Reservation, Resource, Resources};
 use mesos_protocol::roles::Role;
 use mesos_protocol::values::MiB;
 use proptest::prelude::*;

@@ -2,20 +2,10 @@
 
 use std::{net::SocketAddr, time::Duration};
 
-use libprocess::{
-    Role,
-    http::Request,
-    time::{millis, secs},
-};
-use serde::Deserialize;
+use libprocess::time::{millis, secs};
 
 use super::Trusted;
-use crate::{
-    advice::{runs_locally, start_command},
-    failure::Failure,
-    identity::Identity,
-    remote::{ANSWER_MAX, FAILOVER_TIMEOUT, Remote, RemoteFlags, all, decoded, on},
-};
+use crate::{advice::{runs_locally, start_command}, failure::Failure, identity::Identity, remote::{FAILOVER_TIMEOUT, Remote, RemoteFlags, decoded, on}};
 
 pub(super) const ROUTE: &str = "/master/trusted-frameworks";
 

@@ -118,7 +118,7 @@ fn replace(submit: Submit<'_>, file: &Path, instances: u64) -> Outcome<f64> {
 pub(super) fn call(client: &Client, port: u16, method: &str, path: &str, body: &Value) -> Outcome<Value> {
     let request = if body.is_null() { Request::get(path) } else { Request::post(path, body) };
     let response =
-        wait(client.send(&format!("http://127.0.0.1:{port}"), Request { method: method.into(), ..request }, secs(30)))?;
+        wait(client.request(&format!("http://127.0.0.1:{port}"), Request { method: method.into(), ..request }, secs(30)))?;
     if !response.is_success() {
         return Err(format!("{method} {path}: {}", String::from_utf8_lossy(&response.body)).into());
     }

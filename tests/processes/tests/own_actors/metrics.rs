@@ -36,7 +36,7 @@ fn discovered_target_serves_metrics() {
     let cluster = start("instances: 1");
     let client = http::Client::start().unwrap();
     let get =
-        |host: &str, path: &str| wait(client.send(&format!("http://{host}"), http::Request::get(path), TIMEOUT)).unwrap();
+        |host: &str, path: &str| wait(client.request(&format!("http://{host}"), http::Request::get(path), TIMEOUT)).unwrap();
     let targets: Value = serde_json::from_slice(&get(&cluster.master, "/master/task-nodes/targets").body).unwrap();
     let labels = &targets[0]["labels"];
     assert_eq!(labels["node"], "ping.node-0");

@@ -105,7 +105,7 @@ impl Site {
     fn http(&self, daemon: &str, caller: Option<&str>, mut request: Request) -> (u16, String) {
         let header = PRINCIPALS.iter().find(|(name, _)| Some(*name) == caller);
         request.headers.extend(header.map(|(_, value)| ("authorization".to_owned(), (*value).to_owned())));
-        let response = wait(self.client.send(&format!("http://{daemon}"), request, TIMEOUT)).unwrap();
+        let response = wait(self.client.request(&format!("http://{daemon}"), request, TIMEOUT)).unwrap();
         (response.status, String::from_utf8_lossy(&response.body).into_owned())
     }
 

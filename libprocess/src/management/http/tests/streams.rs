@@ -297,19 +297,19 @@ fn answer_once(response: Vec<u8>) -> String {
 async fn client_limits_the_body_and_follows_no_redirect() {
     let client = Client::start().unwrap();
     let server = answer_once(b"HTTP/1.1 302 Found\r\nlocation: /other\r\ncontent-length: 2\r\n\r\nhi".to_vec());
-    let response = client.send(&server, Request::get("/"), secs(60)).await.unwrap();
+    let response = client.request(&server, Request::get("/"), secs(60)).await.unwrap();
     assert_eq!((response.status, response.body.as_slice()), (302, &b"hi"[..]));
 
     let server = answer_once([b"HTTP/1.1 200 OK\r\n\r\n".to_vec(), vec![0; 5 << 20]].concat());
-    let error = client.send(&server, Request::get("/"), secs(60)).await.unwrap_err();
+    let error = client.request(&server, Request::get("/"), secs(60)).await.unwrap_err().to_string();
     assert!(error.contains("limit of 4 MB"), "{error}");
 }
 
 #[tokio::test]
 async fn the_time_out_of_a_client_holds_for_a_body_that_stalls() {
     let server = answer_once(b"HTTP/1.1 200 OK\r\ncontent-length: 100\r\n\r\nsome".to_vec());
-    let answer = Client::start().unwrap().send(&server, Request::get("/"), millis(300)).await;
-    assert_eq!(answer, Err(format!("{server}/ did not answer within 300ms")));
+    let answer = Client::start().unwrap().request(&server, Request::get("/"), millis(300)).await;
+    assert_eq!(answer.unwrap_err().to_string(), format!("{server}/ did not answer within 300ms"));
 }
 
 #[tokio::test]
@@ -323,7 +323,7 @@ async fn client_sends_dot_segments_unchanged() {
         stream.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").unwrap();
         head.remove(0)
     });
-    let response = Client::start().unwrap().send(&server, Request::get("/../a/./b"), secs(60)).await.unwrap();
+    let response = Client::start().unwrap().request(&server, Request::get("/../a/./b"), secs(60)).await.unwrap();
     assert_eq!(response.status, 204);
     assert_eq!(request_line.join().unwrap(), "GET /base/../a/./b HTTP/1.1");
 }

@@ -1,12 +1,11 @@
 //! Operations, shared and revocable resources, totals.
 
 use mesos_protocol::container::Volume;
-use mesos_protocol::operation::Operation;
 use mesos_protocol::resources::{Conversion, DiskInfo, Reservation, Resource, Resources};
 use mesos_protocol::values::MiB;
 
 use super::super::kit::*;
-use crate::{Capabilities, Error, Options, Subscription};
+use crate::{Capabilities, Options, Subscription};
 
 fn reserved_disk(size: u64) -> Resource {
     Resource::disk_space(MiB(size)).push_reservation(Reservation::dynamic(role("role1"))).unwrap()
@@ -14,13 +13,6 @@ fn reserved_disk(size: u64) -> Resource {
 
 fn volume(size: u64) -> Resource {
     reserved_disk(size).with_disk(DiskInfo::persistent("v", None, Volume::at("v"))).unwrap()
-}
-
-fn in_role(conversion: Conversion, path: &str) -> Conversion {
-    let mut conversion = conversion;
-    conversion.consumed.allocate(&role(path));
-    conversion.converted.allocate(&role(path));
-    conversion
 }
 
 fn able(path: &str) -> Subscription {

@@ -17,13 +17,6 @@ fn reserve(resources: &str, path: &str) -> Conversion {
     Conversion::new(from, to)
 }
 
-fn for_role(conversion: &Conversion, path: &str) -> Conversion {
-    let mut conversion = conversion.clone();
-    conversion.consumed.allocate(&role(path));
-    conversion.converted.allocate(&role(path));
-    conversion
-}
-
 #[test]
 fn what_the_guaranteed_role_declines_is_kept_for_it() {
     let mut cluster = Cluster::new();

@@ -38,7 +38,7 @@ impl Servers {
 
     /// The body of a successful response.
     fn send(&self, server: usize, request: Request, timeout: Duration) -> Option<Value> {
-        let response = wait(self.client.send(&format!("http://127.0.0.1:{}", 4000 + server), request, timeout)).ok()?;
+        let response = wait(self.client.request(&format!("http://127.0.0.1:{}", 4000 + server), request, timeout)).ok()?;
         response.is_success().then(|| serde_json::from_slice(&response.body).unwrap_or_default())
     }
 

@@ -25,7 +25,7 @@ impl Scheduler<'_> {
     }
 
     fn call(&self, request: Request) -> Result<Value, String> {
-        let response = blocking::wait(self.client.send(&self.url, request, TIMEOUT))?;
+        let response = blocking::wait(self.client.request(&self.url, request, TIMEOUT))?;
         let json = serde_json::from_slice(&response.body).ok().filter(|_| response.is_success());
         json.ok_or_else(|| String::from_utf8_lossy(&response.body).into_owned())
     }
