@@ -501,7 +501,10 @@ impl Leader {
             Effect::ToAgent(id, message) => self.tell_agent(&id, Outgoing::Base(message), ctx),
             Effect::Command(id, command) => self.tell_agent(&id, Outgoing::Operations(command), ctx),
             Effect::Executors(id, message) => self.tell_agent(&id, Outgoing::Executors(message), ctx),
-            Effect::LaunchWithSecrets(id, launch, values) => { let message = mesos_access::secrets::messages::ToAgent::Launch { launch, values }; self.tell_agent(&id, Outgoing::Secrets(message), ctx); }
+            Effect::LaunchWithSecrets(id, launch, values) => {
+                let message = mesos_access::secrets::messages::ToAgent::Launch { launch, values };
+                self.tell_agent(&id, Outgoing::Secrets(message), ctx);
+            }
             Effect::Review(id, ticket) => self.review(id, ticket, ctx),
             Effect::CommandAt(address, command) => drop(ctx.node().pid(&address).tell(command)),
             Effect::Reply(ticket, outcome) => self.requests.finish(ticket, outcome, ctx),

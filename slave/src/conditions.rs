@@ -4,7 +4,11 @@
 
 use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
-use libprocess::{conditions::{Condition, MAX_CLOCK_SKEW, Monitor, TICK}, prelude::*, time::hours};
+use libprocess::{
+    conditions::{Condition, MAX_CLOCK_SKEW, Monitor, TICK},
+    prelude::*,
+    time::hours,
+};
 use mesos_protocol::{
     ids::AgentId,
     messages::conditions::{self, GetTime, REPORT_INTERVAL, Report},

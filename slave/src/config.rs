@@ -178,11 +178,13 @@ impl Config {
         Ok((self.modules.hooks()?, self.modules.isolators(&self.containers.isolator_modules())?))
     }
 
+    /// Checks `--default_container_info` against the isolators.
     pub fn check_default_container(&self) -> Result<(), String> {
         let Some(info) = &self.default_container_info else { return Ok(()) };
         self.containers.admit(info).map_err(|why| format!("--default_container_info: {why}"))
     }
 
+    /// Checks the flags of the modules.
     pub fn check_modules(&self) -> Result<(), String> {
         self.hooks_and_isolators().map(drop)
     }

@@ -97,7 +97,7 @@ impl Flags {
         let master = self.master.clone().filter(|master| !master.is_empty());
         let master = master.ok_or("an agent needs a master to register with: set --master=HOST:PORT")?;
         let master = mesos_detector::Detector::new(&master)
-            .and_then(Detector::without_urls)
+            .and_then(mesos_detector::Detector::without_urls)
             .map_err(|error| format!("--master: {error}"))?
             .spec();
         let work_dir = self.work_dir.clone().filter(|work_dir| !work_dir.as_os_str().is_empty());

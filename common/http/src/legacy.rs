@@ -231,13 +231,18 @@ impl TaskJson<'_> {
         self
     }
 
-    /// The form that the `mesos` command reads from a master: with causes, the agent's address, all `labels`, and the
-    /// task's id as the `executor_id` of a command task.
+    /// With the task's id as the `executor_id` of a command task, for which Apache Mesos gives an empty one.
     #[must_use]
-    pub fn extended(mut self, labels: &Labels, agent_address: Option<std::net::SocketAddr>) -> Self {
+    pub fn with_command_executor(mut self) -> Self {
         if self.executor_id.is_empty() {
             self.executor_id = self.id;
         }
+        self
+    }
+
+    /// With what Apache Mesos lacks: causes, the agent's address and all `labels`.
+    #[must_use]
+    pub fn extended(self, labels: &Labels, agent_address: Option<std::net::SocketAddr>) -> Self {
         TaskJson { labels: Some(json!(labels.iter().as_slice())), agent_address, ..self }.with_causes()
     }
 }

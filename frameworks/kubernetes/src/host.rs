@@ -144,8 +144,14 @@ impl Host {
         }
         for name in &view.unlabelled {
             let labels = json!({ "labels": { ARCH_LABEL: self.flags.arch } });
-            client::object(self.client.set_metadata(&format!("nodes/{name}"), &labels).send().await)
-                .map_err(Exit::failed)?;
+            client::object(
+                self.client
+                    .set_metadata(&format!("nodes/{name}"), &labels)
+                    .execute()
+                    .await
+                    .map_err(|error| error.to_string()),
+            )
+            .map_err(Exit::failed)?;
         }
         match &self.flags.node_name_file {
             Some(path) => network::replace_file(path, &view.name),

@@ -106,7 +106,9 @@ impl<S: Sink> Watcher<S> {
             let mut fetch = self.client.request("GET", &path, None);
             fetch.max_bytes = PAGE_SIZE * MAX_OBJECT_BYTES;
             fetch.timeout = secs(60);
-            let mut page = client::object(fetch.execute().await.map_err(|error| error.to_string())).map_err(Exit::failed)?.unwrap_or_default();
+            let mut page = client::object(fetch.execute().await.map_err(|error| error.to_string()))
+                .map_err(Exit::failed)?
+                .unwrap_or_default();
             if !text(&page["kind"]).ends_with("List") {
                 return Err(Exit::failed("the response is no list; check --api_servers"));
             }

@@ -16,7 +16,13 @@ mod protocol;
 mod removed;
 mod restore;
 
-use std::{io, net::SocketAddr, path::{Path, PathBuf}, pin::pin, time::Duration};
+use std::{
+    io,
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    pin::pin,
+    time::Duration,
+};
 
 use futures_util::future::{Either, select};
 use libprocess::prelude::*;

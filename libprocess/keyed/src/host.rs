@@ -226,10 +226,19 @@ impl Host {
         self.check_blocking(ctx);
         self.announce_parked(ctx);
         self.update_conditions(&ctx.node());
-        // These two are shown only with the partitions that they concern.
+        // These are shown only with the partitions that they concern.
         let mut conditions = ctx.node().conditions().list();
-        conditions
-            .retain(|condition| !matches!(condition.kind, Kind::StorageLow | Kind::ReplicaDamaged | Kind::MessagesStuck));
+        conditions.retain(|condition| {
+            !matches!(
+                condition.kind,
+                Kind::StorageLow
+                    | Kind::ReplicaDamaged
+                    | Kind::MessagesStuck
+                    | Kind::MemoryLow
+                    | Kind::TypeDefective
+                    | Kind::TypeRemoved
+            )
+        });
         self.condition = conditions.pop().map(|condition| condition.message);
         self.peers.set_own(self.report(), self.keyed.types.item_version(), ctx);
         self.peers.poll(ctx);

@@ -188,8 +188,7 @@ async fn start_host(supervisor: &Supervisor, keyed: Arc<KeyedType>) -> Result<()
 fn warn_of_defects(node: &Node, name: &str, types: Types) {
     if let Some(defect) = types.message.defect().or_else(|| types.event.defect()).or_else(|| types.item?.defect()) {
         let message = format!("calls to the keyed type {name} will fail, because {defect}");
-        // This has no kind of its own, because masters and clients of release 0.5.0 reject a report with an unknown kind.
-        node.conditions().set(&format!("{name} types"), Some(Condition::new(Kind::MessagesStuck, message)));
+        node.conditions().set(&format!("{name} types"), Some(Condition::new(Kind::TypeDefective, message)));
     }
 }
 

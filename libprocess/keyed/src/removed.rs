@@ -194,7 +194,6 @@ impl Keeper {
         // The hosts report a failing disk.
         let Ok(mut listing) = self.list().await else { return };
         listing.removed.retain(|_, kept| !matches!(kept, Kept::Elsewhere));
-        // This has no kind of its own, because masters and clients of release 0.5.0 reject a report with an unknown kind.
         let condition = listing.removed.keys().next().map(|name| {
             let all = Vec::from_iter(listing.removed.keys().map(String::as_str)).join(", ");
             let mut message = format!("the volume has data of keyed types that this program does not start: {all}; ");
@@ -206,7 +205,7 @@ impl Keeper {
                 message += &format!("if you renamed one, start it with Config::new().stored_as(\"{name}\"); ");
             }
             message += "to delete the unused data, use `mesos keys delete-type`";
-            Condition::new(Kind::StorageLow, message)
+            Condition::new(Kind::TypeRemoved, message)
         });
         self.site.node.conditions().set(NAME, condition);
     }
@@ -263,7 +262,7 @@ impl Keeper {
                 "no volume has the data of the removed keyed type {name} any more, so backups fail; scale up again or restore a \
                  backup, or give it up with `mesos keys delete-type`"
             );
-            Condition::new(Kind::StorageLow, message)
+            Condition::new(Kind::TypeRemoved, message)
         });
         self.site.node.conditions().set("keyed.keeper losses", condition);
     }

@@ -27,10 +27,16 @@ pub enum Kind {
     ReplicaDamaged,
     /// Keyed actors have stored messages or reminders that they keep failing to handle.
     MessagesStuck,
+    /// An instance of keyed actors has too little memory.
+    MemoryLow,
+    /// A keyed type has a message or an event that cannot be encoded.
+    TypeDefective,
+    /// A keyed type that the program no longer starts has data, or has lost it.
+    TypeRemoved,
 }
 
 impl Kind {
-    pub const ALL: [Kind; 13] = [
+    pub const ALL: [Kind; 16] = [
         Kind::DiskFull,
         Kind::DiskFailing,
         Kind::DiskStalled,
@@ -44,6 +50,9 @@ impl Kind {
         Kind::StorageLow,
         Kind::ReplicaDamaged,
         Kind::MessagesStuck,
+        Kind::MemoryLow,
+        Kind::TypeDefective,
+        Kind::TypeRemoved,
     ];
 
     /// The name in JSON, flags and metrics.
@@ -62,6 +71,9 @@ impl Kind {
             Kind::StorageLow => "storage_low",
             Kind::ReplicaDamaged => "replica_damaged",
             Kind::MessagesStuck => "messages_stuck",
+            Kind::MemoryLow => "memory_low",
+            Kind::TypeDefective => "type_defective",
+            Kind::TypeRemoved => "type_removed",
         }
     }
 
@@ -76,6 +88,9 @@ impl Kind {
                 | Kind::StorageLow
                 | Kind::ReplicaDamaged
                 | Kind::MessagesStuck
+                | Kind::MemoryLow
+                | Kind::TypeDefective
+                | Kind::TypeRemoved
         )
     }
 }

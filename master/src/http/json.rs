@@ -99,7 +99,7 @@ impl<'a> Renderer<'a> {
     fn master(self, process: &Process, snapshot: &Snapshot) -> Value {
         let (pid, totals, extended) = (format!("master@{}", process.address), &self.view.totals, self.query.extended);
         let flags = (self.detail == Detail::Full && snapshot.shows_flags).then_some(&process.flags);
-        let started_at = if extended { snapshot.elected_at } else { process.started_at };
+        let started_at = if self.query.has_own_values { snapshot.elected_at } else { process.started_at };
         let (id, hostname) = (&snapshot.master_id, &process.hostname);
         let domain = process.domain.as_ref().map(legacy::domain);
         let leader_info = json!({ "id": id, "pid": pid, "port": process.address.port(), "hostname": hostname });
@@ -170,13 +170,14 @@ impl<'a> Renderer<'a> {
         };
         let extended = self.query.extended.then(|| {
             json!({
-                "pid": agent.address.clone().with_incarnation(None).to_string(),
                 "agent_address": agent.address.node,
                 "unhealthy": agent.health.is_excluded().then_some(true),
                 "connected": agent.connected,
             })
         });
-        [common, of_endpoint].into_iter().chain(extended).fold(agent_info(&agent.id, &agent.info), merge)
+        let pid =
+            self.query.has_own_values.then(|| json!({ "pid": agent.address.clone().with_incarnation(None).to_string() }));
+        [common, of_endpoint].into_iter().chain(extended).chain(pid).fold(agent_info(&agent.id, &agent.info), merge)
     }
 
     fn frameworks(self, base: impl Serialize) -> impl Serialize {
@@ -236,7 +237,10 @@ impl<'a> Renderer<'a> {
     }
 
     fn task(self, task: &Task) -> TaskJson<'_> {
-        let json = legacy::task(task, self.detail);
+        let mut json = legacy::task(task, self.detail);
+        if self.query.has_own_values {
+            json = json.with_command_executor();
+        }
         match self.query.extended {
             true => json.extended(&task.labels, self.view.agents.get(&task.agent_id).map(|agent| agent.address.node)),
             false => json,

@@ -70,8 +70,10 @@ pub(crate) enum Query {
 #[derive(Debug, PartialEq)]
 pub(crate) struct Legacy {
     pub(super) endpoint: Endpoint,
-    /// Whether to give the values that the `mesos` command reads, where they differ from those of Apache Mesos.
+    /// Whether to add the members that Apache Mesos lacks.
     pub(super) extended: bool,
+    /// Whether to give the values that our nodes and web UI read, where they differ from those of Apache Mesos.
+    pub(super) has_own_values: bool,
     pub(super) agent: Option<String>,
     pub(super) framework: Option<String>,
     pub(super) task: Option<String>,
@@ -114,6 +116,7 @@ impl Query {
         Ok(Query::Legacy(Legacy {
             endpoint,
             extended,
+            has_own_values: extended && (endpoint == Endpoint::Ui || !request.is_over_http()),
             agent: parameter("slave_id", &[Endpoint::Slaves, Endpoint::Ui]),
             framework: parameter("framework_id", &[Endpoint::Frameworks, Endpoint::Tasks, Endpoint::Ui]),
             task: parameter("task_id", &[Endpoint::Tasks, Endpoint::Ui]),

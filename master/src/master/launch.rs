@@ -158,9 +158,7 @@ impl Master {
             Launch::Executor(launch) => secrets::Launch::Executor(executors::ToAgent::Launch { term, launch }),
         };
         match launch {
-            _ if !values.is_empty() => {
-                self.effect(Effect::LaunchWithSecrets(agent_id, launch, values))
-            }
+            _ if !values.is_empty() => self.effect(Effect::LaunchWithSecrets(agent_id, launch, values)),
             secrets::Launch::Command(message) => self.tell_agent(&agent_id, message),
             secrets::Launch::Executor(message) => self.effect(Effect::Executors(agent_id, message)),
         }

@@ -315,7 +315,9 @@ impl<F: Framework> Host<F> {
             ctx.without_deadline(|ctx| ctx.pipe(running, resume));
         }
         while let Some((key, fetch)) = self.instance.step.fetches.start() {
-            ctx.without_deadline(|ctx| ctx.pipe(fetch.execute(), move |result| Message::Fetched(key, result.map_err(|error| error.to_string()))));
+            ctx.without_deadline(|ctx| {
+                ctx.pipe(fetch.execute(), move |result| Message::Fetched(key, result.map_err(|error| error.to_string())))
+            });
         }
     }
 

@@ -59,6 +59,7 @@ impl Order {
         })
     }
 
+    /// Adds what the access policy asks of the container.
     #[must_use]
     pub fn restricted(mut self: Box<Order>, restrictions: Restrictions) -> Box<Order> {
         self.restrictions = restrictions;

@@ -38,7 +38,7 @@ pub(super) async fn explain(cluster: &Remote, args: &ActorArgs, as_json: bool) -
     }
     let (address, name) = cluster.locate_actor(&args.actor).await?;
     // A report omits idle actors, so only this tells whether the actor exists.
-    let mailbox = cluster.json(address, &format!("/inspect/mailbox/{}", escaped(&name))).await?;
+    cluster.json(address, &format!("/inspect/mailbox/{}", escaped(&name))).await?;
     let first = report_of(cluster, address).await.map_err(Failure::new)?;
     let start = first.node;
     let mut graph = Graph::with_names(cluster.task_node_names().await);

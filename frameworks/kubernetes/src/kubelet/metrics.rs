@@ -174,7 +174,9 @@ impl Kubelet {
         let path = Vec::from_iter(collection.iter().map(|part| escape(part))).join("/");
         let mut fetch = self.client.request("GET", &format!("{path}?labelSelector={labels}&fieldSelector={fields}"), None);
         fetch.max_bytes = MAX_LIST_BYTES;
-        let list = client::object(fetch.execute().await.map_err(|error| error.to_string())).map_err(|cause| ApiError::new(502, cause))?.unwrap_or_default();
+        let list = client::object(fetch.execute().await.map_err(|error| error.to_string()))
+            .map_err(|cause| ApiError::new(502, cause))?
+            .unwrap_or_default();
         let listed = Vec::from_iter(list["items"].as_array().into_iter().flatten().map(|item| item["metadata"].clone()));
         let found = self
             .bridge

@@ -109,10 +109,9 @@ impl Host {
         self.small_volume = if self.keyed.budget.has_space_for_replicas(needs.replicas) { None } else { Some(needs) };
 
         let memory_bytes = self.keyed.site.lock().memory_bytes;
-        // This has no kind of its own, because masters and clients of release 0.5.0 reject a report with an unknown kind.
         let condition = match memory_bytes {
-            Some(bytes) if bytes < needs.memory_bytes => Some(Condition::new(Kind::StorageLow, needs.explain_memory(bytes))),
-            _ => self.keyed.budget.explain_shortage(node.clock().now()).map(|text| Condition::new(Kind::StorageLow, text)),
+            Some(bytes) if bytes < needs.memory_bytes => Some(Condition::new(Kind::MemoryLow, needs.explain_memory(bytes))),
+            _ => self.keyed.budget.explain_shortage(node.clock().now()).map(|text| Condition::new(Kind::MemoryLow, text)),
         };
         node.conditions().set(MEMORY_SOURCE, condition);
     }

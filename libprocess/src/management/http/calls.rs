@@ -20,10 +20,7 @@ use std::{
 };
 
 use libprocess_wire::{
-    Reply,
-    Address, AskError, Dropped, JsonReply, Pid,
-    
-    Runtime, Subject, Term, dropping_because,
+    Address, AskError, Dropped, JsonReply, Pid, Reply, Runtime, Subject, Term, dropping_because,
     layout::{Interface, Method},
 };
 use parking_lot::RwLock;

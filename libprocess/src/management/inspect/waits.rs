@@ -5,6 +5,7 @@
 mod explanation;
 mod graph;
 mod report;
+mod reported_conditions;
 
 pub(crate) use self::report::{busy_actors, report};
 pub use self::{

@@ -5,7 +5,12 @@ use std::{net::SocketAddr, time::Duration};
 use libprocess::time::{millis, secs};
 
 use super::Trusted;
-use crate::{advice::{runs_locally, start_command}, failure::Failure, identity::Identity, remote::{FAILOVER_TIMEOUT, Remote, RemoteFlags, decoded, on}};
+use crate::{
+    advice::{runs_locally, start_command},
+    failure::Failure,
+    identity::Identity,
+    remote::{FAILOVER_TIMEOUT, Remote, RemoteFlags, decoded, on},
+};
 
 pub(super) const ROUTE: &str = "/master/trusted-frameworks";
 

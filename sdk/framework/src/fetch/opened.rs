@@ -8,8 +8,11 @@ use super::{FetchError, Fetched};
 
 /// A response whose body has not been read.
 pub struct Opened {
+    /// The HTTP status.
     pub status: u16,
+    /// The header `Content-Type`, or an empty string.
     pub content_type: String,
+    /// The body, in the pieces in which it arrives.
     pub body: BoxStream<'static, Result<Vec<u8>, FetchError>>,
 }
 

@@ -20,7 +20,9 @@ pub fn directory(framework: impl Display, executor: impl Display) -> String {
 /// The last lines of a task's stderr, or of its stdout if stderr is empty.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Excerpt {
+    /// `stderr` or `stdout`.
     pub stream: String,
+    /// The lines, oldest first.
     pub lines: Vec<String>,
 }
 
@@ -44,8 +46,11 @@ impl Excerpt {
 
 /// A file on an agent. One that does not exist is empty.
 pub struct File<'a> {
+    /// The node that sends the requests.
     pub node: &'a Node,
+    /// The agent's address.
     pub agent: SocketAddr,
+    /// The path, as the agent's route `/files/read` takes it.
     pub path: &'a str,
 }
 
@@ -65,6 +70,7 @@ impl File<'_> {
         Ok(search.start())
     }
 
+    /// The file's size in bytes.
     pub async fn size(&self) -> Result<u64, ApiError> {
         match super::size(self.node, self.agent, self.path).await {
             Err(error) if error.status == 404 => Ok(0),
@@ -96,6 +102,7 @@ pub struct LastLines {
 }
 
 impl LastLines {
+    /// Starts a search for the last `count` lines in this part of a file.
     pub fn new(part: Range<u64>, count: u64) -> LastLines {
         // A line break in the last byte starts no line.
         let unread = if count == 0 { part.end..part.end } else { part.start..part.end.saturating_sub(1) };
@@ -111,6 +118,7 @@ impl LastLines {
         Some((offset, self.unread.end - offset))
     }
 
+    /// Counts the lines of the piece that was read at `offset`.
     pub fn scan(&mut self, offset: u64, piece: &[u8]) {
         self.unread.end = offset;
         for (index, _) in piece.iter().enumerate().rev().filter(|(_, byte)| **byte == b'\n') {

@@ -22,10 +22,9 @@ use super::{
 use crate::{
     control::{ContainerError, ContainerIo, ContainerLaunch, ContainerSummary, Privileges, Termination, Usage},
     host::Containers,
-    launcher::Launched,
-    launcher::{Boxed, Ended, LaunchError},
+    launcher::{Boxed, Ended, Launched},
     order::Order,
-    plan::{Allocation, Kind},
+    plan::Kind,
     runtime::{Outcome, Runtime},
 };
 
@@ -152,11 +151,6 @@ impl Client {
 
     pub(crate) async fn ended(&self, id: &ContainerId) -> Result<Ended, ContainerError> {
         self.ask(id, |reply| [Call::Wait(reply)]).await
-    }
-
-    pub(crate) async fn update(&self, id: &ContainerId, allocation: Allocation) -> Result<(), LaunchError> {
-        let updated = self.ask(id, |reply| [Call::Update(allocation.clone(), reply)]).await;
-        updated.map_err(|error| LaunchError(error.to_string()))?
     }
 
     /// Destroys containers, and waits until nothing is left of them.

@@ -52,8 +52,6 @@ pub(super) enum Inner {
 }
 
 impl Command {
-    pub(crate) const NOTHING: Command = Command(Inner::Done);
-
     /// Starts an executor's container, or attaches to it if it exists.
     pub fn launch(order: Box<Order>, launched: Reply<Result<Launched, LaunchError>>, ended: Reply<Ended>) -> Command {
         Command(Inner::Launch { order, launched, ended })

@@ -66,7 +66,8 @@ fn processes_of_an_aurora_task() {
             "32": { "set": ["rec", 3, { "1": { "dbl": 1 } }, { "2": { "i64": 512 } }, { "3": { "i64": 256 } }] },
         } });
         let call = json!([1, "createJob", 1, 0, { "1": { "rec": { "6": task, "8": { "i32": 1 }, "9": key } } }]);
-        let response = wait(client.request(&format!("http://127.0.0.1:{port}"), http::Request::post("/api", &call), TIMEOUT));
+        let response =
+            wait(client.request(&format!("http://127.0.0.1:{port}"), http::Request::post("/api", &call), TIMEOUT));
         response.map(|response| String::from_utf8_lossy(&response.body).into_owned()).unwrap_or_default()
     };
     assert!(cluster.testbed.eventually(TIMEOUT, || create_job("two words").contains("not the name of a group")));

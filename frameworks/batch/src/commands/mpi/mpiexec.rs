@@ -36,7 +36,7 @@ use super::{
     flags::MpiArgs,
     gang::RANK_SCRIPT,
     installation::{Installation, Runtime},
-    prrte, within,
+    prrte,
 };
 use crate::model::MAX_GANG;
 
@@ -144,7 +144,7 @@ impl Mpiexec {
             let path = self.directory.join(format!("{host}.command"));
             let deadline = node.clock().now() + COMMAND_TIMEOUT;
             while !path.exists() {
-                if let Some(status) = within(node, POLL_INTERVAL, self.wait()).await {
+                if let Some(status) = node.within(POLL_INTERVAL, self.wait()).await {
                     return Err(ended_early(status));
                 }
                 if node.clock().now() > deadline {

@@ -27,7 +27,6 @@ use super::{
     gang::{COMMANDS_FILE, MPIEXEC_DIRECTORY},
     installation::Installation,
     mpiexec::{self, Invocation, SAVE_COMMAND, VARIABLES},
-    within,
 };
 use crate::{
     commands::batch::{client::Client, flags::shell_words},
@@ -71,7 +70,7 @@ pub(super) async fn run(
         Ok(status) => {
             // This ends the container, perhaps before the session's reply. If it fails, rank 0 stops waiting by itself.
             let release = format!(": >{MPIEXEC_DIRECTORY}/released");
-            within(client.node(), RELEASE_TIMEOUT, first.run(&release, None)).await;
+            client.node().within(RELEASE_TIMEOUT, first.run(&release, None)).await;
             Ok(Some(status))
         }
         Err(failure) if failure.code == READER_GONE => Err(failure),

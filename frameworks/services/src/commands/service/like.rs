@@ -110,6 +110,6 @@ impl CommandTask<'_> {
     async fn end(&self, exit_code: Option<u8>) {
         let path = format!("{}/end", self.path);
         let request = EndRequest { exit_code };
-        within(&self.client.cluster().node, secs(3), self.client.send_repeatable::<RunView>(&path, &request)).await;
+        self.client.cluster().node.within(secs(3), self.client.send_repeatable::<RunView>(&path, &request)).await;
     }
 }

@@ -125,7 +125,7 @@ fn busy_large_keys_are_named_and_hold_no_small_one_up() {
         story.apply(&Step::Wait(secs(3))).await;
         story.apply(&Step::Call(calls(key(0), 6, Spread::ManyKeys, after(Detour::Sleep(secs(5)))))).await;
         story.apply(&Step::Wait(secs(4))).await;
-        assert_mentions(story.problems(Kind::StorageLow), "busy keys use all 3 MiB for awake keys");
+        assert_mentions(story.problems(Kind::MemoryLow), "busy keys use all 3 MiB for awake keys");
         story.finish().await;
     });
 }

@@ -38,6 +38,7 @@ pub struct Report {
     /// Empty for masters and agents, whose conditions the leader already has.
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(with = "super::reported_conditions")]
     pub conditions: Vec<Condition>,
 }
 
