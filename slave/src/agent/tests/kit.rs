@@ -1,6 +1,6 @@
 //! Test fixture: an agent with a mock master, mock executors and a mock launcher on its node, all driven by the test.
 
-use std::{collections::VecDeque, fmt::Debug, path::PathBuf, sync::Arc, time::Duration};
+use std::{collections::VecDeque, fmt::Debug, sync::Arc, time::Duration};
 
 use libprocess::{
     http::Request,

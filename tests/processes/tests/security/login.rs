@@ -8,14 +8,7 @@ use std::{
     path::Path,
 };
 
-use libprocess::{
-    Actor, Context, Exit, Node, Reply, Role,
-    http::{Access, Request, Response},
-    identity::ClusterAuthority,
-    keys::ClusterKey,
-    os::blocking::wait,
-    time::secs,
-};
+use libprocess::{Node, Role, http::{Request, Response}, identity::ClusterAuthority, keys::ClusterKey, os::blocking::wait, time::secs};
 use mesos_conformance::{Ended, Program, TIMEOUT, Testbed, ports};
 use serde_json::{Value, json};
 

@@ -1,7 +1,7 @@
 //! Operations, shared and revocable resources, totals.
 
 use mesos_protocol::container::Volume;
-use mesos_protocol::resources::{Conversion, DiskInfo, Reservation, Resource, Resources};
+use mesos_protocol::resources::{DiskInfo, Reservation, Resource, Resources};
 use mesos_protocol::values::MiB;
 
 use super::super::kit::*;
