@@ -71,6 +71,8 @@ pub(crate) enum Message {
         count: u32,
         reply: Reply<()>,
     },
+    /// Replies when the instances match the target, and each of them has stayed ready for a while.
+    AwaitProof(Reply<()>),
     Offers(Vec<Slot>, Reply<Placement>),
     /// Replies when all earlier changes are stored.
     Flush(Reply<()>),
@@ -147,6 +149,8 @@ pub(crate) struct AppActor {
     /// Callers that wait for convergence.
     waiters: Vec<Reply<()>>,
     failure_waiters: Vec<FailureWaiter>,
+    /// Callers that wait for the instances to stay ready.
+    proof_waiters: Vec<Reply<()>>,
     /// The tasks of the target's generation that have failed since it became the target.
     failed_tasks: u32,
     /// An app that runs on every agent has not converged before this time: an agent that it left may be offered again.
@@ -191,6 +195,7 @@ impl Actor for AppActor {
             awaits_free_agent: false,
             waiters: Vec::new(),
             failure_waiters: Vec::new(),
+            proof_waiters: Vec::new(),
             failed_tasks: 0,
             refill_until: Time::default(),
             dirty: BTreeSet::new(),
@@ -211,6 +216,11 @@ impl Actor for AppActor {
             Message::Maintain(definition, reply) => self.retarget(definition, false, reply),
             Message::AwaitFailures { version, count, reply } => {
                 self.failure_waiters.push(FailureWaiter { version, count, reply });
+                self.unsettled = true;
+            }
+            Message::AwaitProof(reply) => {
+                self.proof_waiters.retain(Reply::is_wanted);
+                self.proof_waiters.push(reply);
                 self.unsettled = true;
             }
             Message::Offers(slots, reply) => reply.send(self.place(slots, ctx)?),
@@ -374,6 +384,7 @@ impl AppActor {
         let refill = if decision.every_agent { self.refill_until.since(self.shared.now()) } else { Duration::ZERO };
         if decision.converged && refill.is_zero() && !has_volumes_to_release {
             self.effects.extend(take(&mut self.waiters).into_iter().map(Effect::Reply));
+            self.answer_proof_waiters();
         }
         match [delay, refill, spread_wait].into_iter().filter(|wait| !wait.is_zero()).chain(deadline).chain(watch_wait).min()
         {

@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 
 use crate::{
     app,
-    catalog::plan::Step,
-    model::{Definition, Time},
+    catalog::plan::{Step, late_removals},
+    model::{Action, Definition, Time},
     registry::{self, Apps},
     shared::Shared,
 };
@@ -57,6 +57,22 @@ impl Plan {
     /// The apps and pods that it locks.
     pub(crate) fn affected(&self) -> impl Iterator<Item = &Arc<Definition>> {
         self.changed.iter().filter(|definition| !definition.spec.is_group())
+    }
+
+    /// The omitted apps and pods that keep running until the others are proven.
+    pub(crate) fn late_removals(&self) -> &[Arc<Definition>] {
+        late_removals(&self.steps)
+    }
+
+    /// Whether the late removals have begun at this step. They cannot be undone.
+    pub(crate) fn is_final_removal(&self, step: usize) -> bool {
+        !self.late_removals().is_empty() && step + 1 >= self.steps.len()
+    }
+
+    /// Whether the first step destroys the volumes of this app, which a command has removed.
+    pub(crate) fn destroys_volumes_first(&self, made: &Definition) -> bool {
+        let destroys_volumes = made.is_removed() && !made.keeps_volumes && made.spec.as_app().is_resident();
+        destroys_volumes && made.watch.is_some() && self.late_removals().iter().all(|late| late.id != made.id)
     }
 
     /// The part that `keeps` accepts. The steps keep their numbers.
@@ -106,6 +122,8 @@ pub(crate) struct Deployment {
     pub(crate) registry: Pid<registry::Message>,
     pub(crate) apps: Apps,
     pub(crate) plan: Arc<Plan>,
+    /// Whether the registry has been told of a timeout or of failing tasks.
+    pub(crate) has_failed: bool,
 }
 
 impl Actor for Deployment {
@@ -122,10 +140,15 @@ impl Actor for Deployment {
 
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
         let progress = match message {
+            // The rollback is on its way, and needs the omitted apps as they are.
+            Message::Begin(step) if self.has_failed && self.plan.is_final_removal(step) && step < self.plan.steps.len() => {
+                return Ok(());
+            }
             Message::Begin(step) => self.begin(step, ctx),
             Message::TimedOut => Progress::TimedOut,
             Message::TasksFailed => Progress::TasksFailed,
         };
+        self.has_failed |= matches!(progress, Progress::TimedOut | Progress::TasksFailed);
         // The registry awaits this actor's exit, so never wait for it. Failing here repeats the deployment.
         Ok(self.registry.tell(registry::Message::Progress(self.plan.record.version, progress))?)
     }
@@ -146,7 +169,14 @@ impl Deployment {
         let converging = definitions.iter().filter_map(|definition| {
             let (shared, definition, app) =
                 (self.shared.clone(), definition.clone(), self.apps.get(&definition.id)?.clone());
-            Some(async move { shared.call(&app, |reply| app::Message::Deploy(definition.clone(), reply)).await })
+            // An update proves its instances as it replaces the old ones. A new app has none to replace.
+            let needs_proof = definition.action == Action::Start && !self.plan.late_removals().is_empty();
+            Some(async move {
+                shared.call(&app, |reply| app::Message::Deploy(definition.clone(), reply)).await;
+                if needs_proof {
+                    shared.call(&app, app::Message::AwaitProof).await;
+                }
+            })
         });
         ctx.pipe(join_all(converging), move |_| Message::Begin(number + 1));
         for definition in definitions.iter().filter(|definition| definition.runs()) {

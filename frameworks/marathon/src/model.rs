@@ -211,7 +211,7 @@ pub(crate) struct Definition {
 /// Marks a version whose instances replace older ones only after they have stayed ready for a while.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Watch {
-    /// The version to return to if the deployment fails. It is the newest one whose own deployment was not overridden.
+    /// The version to return to if the deployment fails. It is the newest one whose own deployment has succeeded.
     pub(crate) fallback: Option<Time>,
 }
 

@@ -183,7 +183,13 @@ impl Registry {
     async fn start_deployment(&mut self, plan: Arc<Plan>, ctx: &mut Context<Self>) -> Result<(), Exit> {
         self.state.running.insert(plan.record.version, (plan.clone(), 0));
         let name = deployment_name(&plan.record);
-        let deployment = Deployment { shared: self.shared.clone(), registry: ctx.me(), apps: self.state.apps.clone(), plan };
+        let deployment = Deployment {
+            shared: self.shared.clone(),
+            registry: ctx.me(),
+            apps: self.state.apps.clone(),
+            plan,
+            has_failed: false,
+        };
         self.deployments.child::<Deployment>(name, deployment).start().await?;
         Ok(())
     }

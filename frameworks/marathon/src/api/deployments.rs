@@ -33,6 +33,9 @@ impl Call {
                 value["state"] = json!(plan.record.state);
                 value["deadline"] = json!(plan.record.deadline);
                 value["maxFailures"] = json!(plan.record.max_failures);
+                if !plan.is_final_removal(*step) {
+                    value["pendingRemovals"] = plan.late_removals().iter().map(|one| one.id.as_str()).collect();
+                }
                 ok(value)
             }
             ("DELETE", [id]) => {

@@ -28,11 +28,23 @@ impl AppActor {
         for instance in self.state.instances.values_mut() {
             instance.ready_since = if instance.is_ready() { instance.ready_since.or(Some(now)) } else { None };
         }
-        if !self.is_watching() {
+        if !self.is_watching() && self.proof_waiters.is_empty() {
             return None;
         }
         let ends = self.state.instances.values().filter_map(|instance| instance.ready_since).map(|since| since + WATCH_TIME);
         ends.filter(|end| *end > now).min().map(|end| end.since(now))
+    }
+
+    /// Call it only while the app has converged.
+    pub(super) fn answer_proof_waiters(&mut self) {
+        if self.proof_waiters.is_empty() {
+            return;
+        }
+        let now = self.shared.now();
+        let mut ready_times = self.state.instances.values().filter_map(|instance| instance.ready_since);
+        if ready_times.all(|since| since + WATCH_TIME <= now) {
+            self.effects.extend(take(&mut self.proof_waiters).into_iter().map(Effect::Reply));
+        }
     }
 
     pub(super) fn answer_failure_waiters(&mut self) {

@@ -29,6 +29,8 @@ pub(crate) struct Edit {
     pub(crate) author: Option<String>,
     /// The new version gets a [`Watch`].
     pub(crate) is_watched: bool,
+    /// The deployment of the current version has ended without success.
+    pub(crate) follows_failure: bool,
     pub(crate) keeps_volumes: bool,
     restart: bool,
     victims: Vec<String>,
@@ -138,7 +140,8 @@ impl Catalog {
 
     fn next_version(&mut self, id: &Id, edit: Edit, interrupted: bool) -> Result<Option<Definition>> {
         let (version, current) = (self.head.version, self.get(id).cloned());
-        let watch = edit.is_watched.then(|| Watch { fallback: self.next_fallback(id, interrupted) });
+        let is_unfinished = interrupted || edit.follows_failure;
+        let watch = edit.is_watched.then(|| Watch { fallback: self.next_fallback(id, is_unfinished) });
         let Some(mut spec) = edit.spec else {
             let has_members = self.subtree(id).nth(1).is_some();
             if has_members {
@@ -211,11 +214,15 @@ impl Catalog {
         Ok(Some(new))
     }
 
-    /// The fallback for an id's next version. A version whose deployment is `interrupted` has not proven itself.
-    fn next_fallback(&self, id: &Id, interrupted: bool) -> Option<Time> {
+    /// The fallback for an id's next version. A version whose deployment `is_unfinished` has not proven itself.
+    fn next_fallback(&self, id: &Id, is_unfinished: bool) -> Option<Time> {
         let current = self.get(id)?;
+        // Scaling down succeeds whether or not the remaining instances work, so it cannot prove a configuration.
+        let only_shrank = current.action == Action::ScaleDown && current.spec.instances() > 0;
+        let has_same_fallback = self.fallback(current).is_some_and(|old| old.generation == current.generation);
         match current.watch {
-            _ if !interrupted => Some(current.version),
+            Some(watch) if only_shrank && !has_same_fallback => watch.fallback,
+            _ if !is_unfinished => Some(current.version),
             Some(watch) => watch.fallback,
             None => self.previous(id).map(|old| old.version),
         }

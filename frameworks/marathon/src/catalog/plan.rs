@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::Catalog;
 use crate::{
     error::{Error, Result},
-    model::{Action, Definition, Id},
+    model::{Action, App, Definition, Id},
 };
 
 /// The longest chain of dependencies. Each link is a step, and the event of each step lists all steps.
@@ -43,9 +43,17 @@ impl Step {
 }
 
 /// Plans `changed`, which `catalog` already contains. Visits only what the changed definitions depend on.
+///
+/// Removals come first, as in Marathon. Those of the commands, which are watched, come last unless they block another app.
 pub(crate) fn steps(catalog: &Catalog, changed: &[Arc<Definition>]) -> Result<Vec<Step>> {
     let mut depths = Depths { catalog, known: LookupMap::new() };
     let (stop, announce, first_layer) = (0, 1, 2);
+    let late_stop = usize::MAX;
+    let has_successors = changed.iter().any(|definition| definition.runs());
+    let mut needed = BTreeSet::new();
+    for definition in changed.iter().filter(|definition| definition.runs()) {
+        needed.extend(exclusive_resources(&definition.spec.as_app()));
+    }
     let mut steps = BTreeMap::<usize, Vec<_>>::new();
     for definition in changed {
         if definition.spec.is_group() {
@@ -54,13 +62,50 @@ pub(crate) fn steps(catalog: &Catalog, changed: &[Arc<Definition>]) -> Result<Ve
             }
             continue;
         }
-        let step = if definition.is_removed() { stop } else { first_layer + depths.of(&definition.id)? };
+        let step = if !definition.is_removed() {
+            first_layer + depths.of(&definition.id)?
+        } else if has_successors
+            && definition.watch.is_some()
+            && exclusive_resources(&definition.spec.as_app()).is_disjoint(&needed)
+        {
+            late_stop
+        } else {
+            stop
+        };
         steps.entry(step).or_default().push(definition.clone());
         if definition.action == Action::Start {
             steps.entry(announce).or_default().push(definition.clone());
         }
     }
     Ok(steps.into_iter().map(|(step, definitions)| Step { definitions, announces: step == announce }).collect())
+}
+
+/// The removals that wait until all other steps have succeeded.
+pub(crate) fn late_removals(steps: &[Step]) -> &[Arc<Definition>] {
+    match steps {
+        [_, .., last] if last.definitions.iter().all(|definition| definition.is_removed()) => &last.definitions,
+        _ => &[],
+    }
+}
+
+/// A resource that an app may have to give up before another app can start.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum ExclusiveResource {
+    HostPort(u16),
+    ExternalVolume(String),
+}
+
+fn exclusive_resources(app: &App) -> BTreeSet<ExclusiveResource> {
+    let mut resources = BTreeSet::new();
+    for mapping in app.ports() {
+        if let Some(port @ 1..) = mapping.host_port {
+            resources.insert(ExclusiveResource::HostPort(port));
+        }
+    }
+    for volume in app.external_volumes() {
+        resources.insert(ExclusiveResource::ExternalVolume(volume.name.clone()));
+    }
+    resources
 }
 
 struct Depths<'a> {

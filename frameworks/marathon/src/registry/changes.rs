@@ -127,8 +127,13 @@ impl Registry {
         let latest = plan.changed.iter().filter(|made| catalog.latest(&made.id) == Some(made));
         let mut edits = Edits::new();
         for made in latest {
+            // The app would return on empty volumes, so it stays removed.
+            if matches!(why, Revert::Failed(_)) && plan.destroys_volumes_first(made) {
+                continue;
+            }
             let mut edit = undo(made);
-            edit.is_watched = made.watch.is_some();
+            // The apps that the deployment has added go first, because the earlier ones may need their resources.
+            edit.is_watched = made.watch.is_some() && edit.spec.is_some();
             edits.insert(made.id.clone(), edit);
         }
         let reason = match why {
@@ -147,10 +152,16 @@ impl Registry {
         progress: Progress,
         ctx: &mut Context<Self>,
     ) -> Result<(), Exit> {
-        let Some((_, current)) = self.state.running.get_mut(&version) else { return Ok(()) };
+        let Some((plan, current)) = self.state.running.get_mut(&version) else { return Ok(()) };
+        let is_irreversible = plan.is_final_removal(*current);
         match progress {
             Progress::Step(step) => *current = step,
             Progress::Succeeded => self.finish(version, None, ctx).await?,
+            Progress::TimedOut if is_irreversible => {
+                let reason = "it timed out while it removed the omitted apps; their removal continues";
+                self.finish(version, Some(reason.into()), ctx).await?;
+            }
+            Progress::TasksFailed if is_irreversible => {}
             Progress::TimedOut => self.give_up(version, "it timed out", ctx).await?,
             Progress::TasksFailed => self.give_up(version, "it has failing tasks", ctx).await?,
         }
@@ -167,7 +178,7 @@ impl Registry {
 
     fn prepare(
         &self,
-        edits: Edits,
+        mut edits: Edits,
         rights: &Rights,
         force: bool,
         timeout_seconds: Option<u32>,
@@ -175,6 +186,10 @@ impl Registry {
     ) -> Result<Prepared> {
         let (state, config, now) = (&self.state, &self.shared.config, self.shared.now());
         rights.check_edits(&state.catalog, &edits)?;
+        for (id, edit) in &mut edits {
+            let ended = state.catalog.get(id).and_then(|current| state.ended.get(&current.version));
+            edit.follows_failure = ended.is_some_and(|record| record.state == State::Failed);
+        }
         let (mut catalog, version) = (state.catalog.clone(), now.max(state.catalog.head.version + millis(1)));
         let changed = catalog.apply(edits, version, |id| force && state.lock(id).is_some(), |one| rights.sees(one))?;
         let steps = plan::steps(&catalog, &changed)?;
@@ -212,7 +227,7 @@ impl Registry {
             id: uuid(&self.shared.node.random()),
             version,
             deadline,
-            max_failures: if deadline.is_none() && can_fall_back(&catalog, &changed) { max_failures } else { None },
+            max_failures: if deadline.is_none() && can_fall_back(&catalog, &changed, &steps) { max_failures } else { None },
             state: State::Running,
             reason: None,
             successor: None,
@@ -223,7 +238,9 @@ impl Registry {
     /// An app that is created while its removed namesake still has instances inherits them, so it needs the same volumes.
     fn check_kept_volumes(&self, changed: &[Arc<Definition>]) -> Result<()> {
         for new in changed.iter().filter(|new| self.state.apps.contains_key(&new.id)) {
-            let tombstone = self.state.catalog.latest(&new.id).filter(|latest| latest.keeps_volumes);
+            let late_removals = self.state.lock(&new.id).map(|plan| plan.late_removals()).unwrap_or_default();
+            let awaits_removal = late_removals.iter().any(|late| late.id == new.id);
+            let tombstone = self.state.catalog.latest(&new.id).filter(|latest| latest.keeps_volumes || awaits_removal);
             if tombstone.is_some_and(|old| validation::update(&old.spec.as_app(), &new.spec.as_app()).is_err()) {
                 let advice = "Wait until they have ended, or deploy it with the volumes and resources that it had.";
                 return Err(Error::Status(409, format!("The removed app {} still has tasks. {advice}", new.id)));
@@ -343,14 +360,23 @@ impl Registry {
     }
 }
 
-/// Whether a deployment updates apps, and each of them has a running version that it can safely return to.
-fn can_fall_back(catalog: &Catalog, changed: &[Arc<Definition>]) -> bool {
-    let is_safe = |new: &Definition| {
-        let Some(old) = catalog.fallback(new) else { return false };
-        // The earlier program may be unable to read what the new one has written.
-        let can_read_data = !new.spec.as_app().has_exclusive_volumes() || old.spec.has_same_program(&new.spec);
-        old.generation != new.generation && old.spec.instances() > 0 && can_read_data
+/// Whether a deployment replaces apps that run, and can safely return to them.
+fn can_fall_back(catalog: &Catalog, changed: &[Arc<Definition>], steps: &[plan::Step]) -> bool {
+    // The earlier program may be unable to read what the new one has written.
+    let can_read_data = |old: &Definition, new: &Definition| {
+        !new.spec.as_app().has_exclusive_volumes() || old.spec.has_same_program(&new.spec)
     };
     let updates = Vec::from_iter(changed.iter().filter(|one| one.runs() && one.action == Action::Restart));
+    if !plan::late_removals(steps).is_empty() {
+        // The omitted apps are worth returning to, even if no updated app has worked before.
+        return updates.into_iter().all(|new| {
+            let earlier = catalog.fallback(new).or(catalog.previous(&new.id));
+            earlier.is_some_and(|old| can_read_data(old, new))
+        });
+    }
+    let is_safe = |new: &Definition| {
+        let Some(old) = catalog.fallback(new) else { return false };
+        old.generation != new.generation && old.spec.instances() > 0 && can_read_data(old, new)
+    };
     !updates.is_empty() && updates.into_iter().all(|new| is_safe(new))
 }

@@ -12,6 +12,11 @@ fn deploy(id: &str, members: Value) -> Value {
     json!({ "deploy": file })
 }
 
+fn deploy_shop(apps: &[(&str, Value)]) -> Value {
+    let apps = Vec::from_iter(apps.iter().map(|(id, members)| deploy(id, members.clone())["deploy"].take()));
+    json!({ "deploy": { "id": "shop", "apps": apps } })
+}
+
 impl Marathon {
     async fn plan(&self, intent: &Value) -> Plan {
         let (status, mut preview) = self.call("POST", "change?dryRun=true", intent.clone()).await;
@@ -52,6 +57,65 @@ fn failed_fix_returns_to_the_version_that_worked() {
         m.change("POST", "change?maxFailures=3", deploy("web", json!({ "cmd": CRASH }))).await;
         assert_eq!(m.get("apps/web").await["app"]["cpus"], 0.1);
         assert_eq!((m.command("web").await.as_str(), m.live_tasks().await), ("sleep 99999", old));
+    });
+}
+
+#[test]
+fn cancelled_version_is_no_fallback() {
+    scenario(1, "", async |m| {
+        m.change("POST", "change", deploy("web", json!({}))).await;
+        let old = m.live_tasks().await;
+        let stuck = m.begin("POST", "change?maxFailures=3", deploy("web", json!({ "cpus": 999 }))).await;
+        assert!(m.call("DELETE", &format!("{stuck}?force=true"), Value::Null).await.0 < 300);
+        m.change("POST", "change?maxFailures=3", deploy("web", json!({ "cmd": CRASH }))).await;
+        assert_eq!(m.get("apps/web").await["app"]["cpus"], 0.1);
+        assert_eq!((m.command("web").await.as_str(), m.live_tasks().await), ("sleep 99999", old));
+    });
+}
+
+#[test]
+fn omitted_apps_stay_until_the_others_are_proven() {
+    scenario(1, "--mesos_role=db", async |m| {
+        m.change("POST", "change", deploy_shop(&[("api", json!({})), ("cache", json!({})), ("db", database(1))])).await;
+        let tasks = m.live_tasks().await;
+        let volumes = column(&m.get("volumes").await["volumes"], "instanceId");
+        for crashing in ["api", "renamed"] {
+            m.change("POST", "change?maxFailures=3", deploy_shop(&[(crashing, json!({ "cmd": CRASH }))])).await;
+            assert_eq!(column(&m.get("apps").await["apps"], "id"), ["/shop/api", "/shop/cache", "/shop/db"]);
+            assert_eq!(m.live_tasks().await, tasks);
+            assert_eq!(column(&m.get("volumes").await["volumes"], "instanceId"), volumes);
+        }
+
+        m.change("POST", "change?maxFailures=3", deploy_shop(&[("renamed", json!({}))])).await;
+        assert_eq!(m.live_tasks().await, m.tasks("shop/renamed", "id").await);
+        m.until("volumes", |listed| listed["volumes"] == json!([])).await;
+    });
+}
+
+#[test]
+fn omitted_app_frees_its_fixed_port_first() {
+    scenario(1, "", async |m| {
+        for id in ["old", "new"] {
+            let fixed = json!({ "requirePorts": true, "portDefinitions": [{ "port": 31000 }] });
+            m.change("POST", "change?maxFailures=3", deploy_shop(&[(id, fixed)])).await;
+        }
+        assert_eq!(m.live_tasks().await, m.tasks("shop/new", "id").await);
+    });
+}
+
+#[test]
+fn force_removes_the_omitted_apps_of_a_stalled_deployment() {
+    scenario(1, "", async |m| {
+        m.change("POST", "change", deploy_shop(&[("old", json!({}))])).await;
+        let too_big = deploy_shop(&[("new", json!({ "cpus": 999 }))]);
+        let deployment = m.begin("POST", "change?maxFailures=3", too_big.clone()).await;
+        m.explains("shop/new", "no offer fits").await;
+        assert_eq!(m.get(&deployment).await["pendingRemovals"], json!(["/shop/old"]));
+        assert_eq!(m.live_tasks().await.len(), 1);
+
+        m.begin("POST", "change?force=true", too_big).await;
+        m.wait(60).await;
+        assert_eq!(m.live_tasks().await, Vec::<String>::new());
     });
 }
 

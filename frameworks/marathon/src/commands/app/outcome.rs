@@ -133,6 +133,11 @@ impl Watch {
             lines.push(summary(&state));
             states.push(state);
         }
+        for id in deployment.pending_removals.iter().take(MAX_WATCHED) {
+            lines.push(format!(
+                "{id}: stays until the other apps are up; if they need its resources, deploy again with --force"
+            ));
+        }
         if deployment.deadline.is_some() {
             return Ok(Progress::Pending(lines.join("\n")));
         }

@@ -61,6 +61,8 @@ pub(super) struct Task {
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(super) struct Deployment {
+    /// The omitted apps and pods that keep running until the others are proven.
+    pub(super) pending_removals: Vec<String>,
     pub(super) id: String,
     pub(super) version: String,
     pub(super) state: String,

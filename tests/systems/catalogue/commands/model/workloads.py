@@ -59,19 +59,35 @@ def deploy_group(state, file, flags):
 
     outcomes = [succeeded(state)]
     for unit, instances in file.units:
-        app = replace(file, kind="app", name=unit, units=((unit, instances),))
+        app = app_of_group(file, unit, instances)
         outcomes = [following for outcome in outcomes for following in release(outcome, unit, app)]
-    for name in omitted:
-        # The rollback of a group may bring an omitted app back.
-        returned = [outcome.copy() for outcome in outcomes if outcome.statuses == FAILURE]
-        for outcome in returned:
-            outcome.touched.add(name)
-        for outcome in outcomes:
+    if not omitted:
+        return refusals + outcomes
+
+    # Omitted apps go last, so a deployment that fails leaves them their tasks and data.
+    failures = [outcome.copy() for outcome in outcomes if outcome.statuses == FAILURE]
+    if failures and not only_removes(state, file):
+        return refusals + failures
+    for outcome in outcomes:
+        for name in omitted:
             del outcome.state.workloads[name]
             outcome.state.owned[name] = 0
             outcome.loses.add(name)
-        outcomes += returned
     return refusals + outcomes
+
+
+def app_of_group(file, unit, instances):
+    return replace(file, kind="app", name=unit, units=((unit, instances),))
+
+
+def only_removes(state, file):
+    """Whether a group's file leaves nothing to prove: each of its apps has its code already, and gets no more instances."""
+    for unit, instances in file.units:
+        old = state.workloads.get(unit)
+        app = app_of_group(file, unit, instances)
+        if old is None or old.file != app or scale_after(old, app)[unit] > old.wanted().get(unit, 0):
+            return False
+    return True
 
 
 def scale_after(workload, file):
@@ -111,8 +127,15 @@ def release_broken(outcome, name, old, new):
     stays = outcome.copy()
     stays.state.workloads[name] = new
     if old is None:
-        # The rollback of a group may remove the apps that it has added.
-        return [*with_or_without_kept_volumes(stays, name), *([outcome] if "/" in name else [])]
+        outcomes = with_or_without_kept_volumes(stays, name)
+        if "/" not in name:
+            return outcomes
+        # The rollback of a group removes the apps that it has added, but only stops those with volumes.
+        if not has_volume(name):
+            return [*outcomes, outcome]
+        stopped = stays.copy()
+        stopped.state.workloads[name].is_stopped = True
+        return [*outcomes, outcome, *with_or_without_kept_volumes(stopped, name)]
     if old.is_broken or not old.wanted():
         # No working instance is at stake, so the scheduler need not go back.
         return [stays, outcome]
