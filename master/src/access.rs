@@ -42,6 +42,7 @@ use balancers::reports::Reports;
 use passwords::Passwords;
 use publisher::Publisher;
 use withdrawals::copies::{self, Copies};
+use withdrawals::hold;
 
 /// Requests in progress.
 const MAX_RUNNING: usize = 64;
@@ -150,7 +151,14 @@ pub(crate) fn enforce(node: &Node, replica: &Replica) -> u64 {
         let (security, mut policy) = (Security::of(node), Policy::default());
         policy.enforced = users.are_enforced(security.requires_users());
         policy.users = users.changed_since(0);
-        security.set_policy(policy);
+        // In this order, no request meets a restored policy without its hold.
+        if hold::is_on(state) {
+            security.hold_users();
+            security.set_policy(policy);
+        } else {
+            security.set_policy(policy);
+            security.admit_users();
+        }
         users.edits()
     })
 }
@@ -230,6 +238,7 @@ impl Actor for Server {
             Message::RefreshDue => {
                 self.services.balancer_reports.lock().publish(node);
                 self.copies.refresh(&self.services);
+                self.copies.check_hold(&self.services, ctx);
                 self.refresh(ctx);
             }
             Message::Withdrawals(event) => self.copies.handle(event, &self.services, ctx),
@@ -246,7 +255,8 @@ impl Actor for Server {
 impl Server {
     fn refresh(&mut self, ctx: &Context<Self>) {
         let Services { node, replica, .. } = &self.services;
-        if replica.read(|state| state.access.users.edits()) != self.enforced {
+        let has_hold_changed = replica.read(hold::is_on) != Security::of(node).holds_users();
+        if has_hold_changed || replica.read(|state| state.access.users.edits()) != self.enforced {
             self.enforced = enforce(node, replica);
         }
         self.publisher.refresh(replica, ctx.clock().now());

@@ -14,6 +14,7 @@ use libprocess_raft::StateMachine;
 use mesos_access::withdrawals;
 use mesos_protocol::ids::{ClusterId, Term};
 
+use crate::access::withdrawals::hold;
 use crate::framework_state::owners::belongs_to_masters;
 use crate::replicated::envelope::Damaged;
 use crate::replicated::{Recovery, Replicated, backup_file};
@@ -223,7 +224,7 @@ pub async fn holds_state(node: &Node, work_dir: &Path) -> Result<bool, Exit> {
 /// # Errors
 /// The backup cannot be read, the directory already holds a master's state, or the disk fails.
 pub async fn restore(node: &Node, work_dir: &Path, backup: &[u8]) -> Result<BackupSummary, Exit> {
-    let (state, summary) = read_backup(backup)?;
+    let (mut state, summary) = read_backup(backup)?;
     if holds_state(node, work_dir).await? {
         let work_dir = work_dir.display();
         return Err(Exit::failed(format!(
@@ -231,6 +232,7 @@ pub async fn restore(node: &Node, work_dir: &Path, backup: &[u8]) -> Result<Back
              `mesos registry recover`"
         )));
     }
+    hold::begin(node, &mut state);
     WorkDir::new(node, work_dir.to_owned()).write_seed(node, state, Vec::new()).await?;
     Ok(summary)
 }

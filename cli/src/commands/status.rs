@@ -94,6 +94,11 @@ async fn read(cluster: &Remote, as_json: bool) -> Result<Value, Failure> {
         attention
             .push(json!({ "kind": "login", "name": cluster.node.principal(), "state": "expiring", "message": message }));
     }
+    if let Ok(caller) = get("/master/auth/whoami").await
+        && let Some(message) = caller["users_held"].as_str()
+    {
+        attention.push(json!({ "kind": "login", "name": "all users", "state": "refused", "message": message }));
+    }
     attention.extend(uploads::rows(cluster, &group).await);
     let mut rows = Vec::from_iter(list(&problems, "rows").cloned());
     // The master names only the latest unreachable agents.

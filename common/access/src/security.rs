@@ -25,7 +25,7 @@ pub use rate_limits::{Limit, RateLimits};
 
 pub use self::identify::check_password_is_current;
 use crate::acl::{Acls, Approver};
-use crate::{Caller, passwords::Logins, policy::Policy};
+use crate::{Caller, passwords::Logins, policy::Policy, withdrawals::UsersHeld};
 
 const SCHEDULER_API: &str = "/master/api/v1/scheduler";
 
@@ -68,6 +68,7 @@ pub struct Security {
     pub(crate) trusted_routes: RwLock<BTreeSet<String>>,
     pub(crate) waits_for_policy: AtomicBool,
     pub(crate) requires_users: AtomicBool,
+    pub(crate) holds_users: AtomicBool,
     /// Set on a scheduler that has a member's rights. The members of this role administer the node.
     pub(crate) owning_role: OnceLock<mesos_protocol::roles::Role>,
 }
@@ -108,6 +109,21 @@ impl Security {
         self.requires_users.load(Ordering::Relaxed)
     }
 
+    /// Makes a restored master refuse logins, until [`admit_users`](Self::admit_users).
+    pub fn hold_users(&self) {
+        self.holds_users.store(true, Ordering::SeqCst);
+    }
+
+    /// Undoes [`hold_users`](Self::hold_users).
+    pub fn admit_users(&self) {
+        self.holds_users.store(false, Ordering::SeqCst);
+    }
+
+    /// Whether this master refuses logins after a restore.
+    pub fn holds_users(&self) -> bool {
+        self.holds_users.load(Ordering::SeqCst)
+    }
+
     /// Declares that this node is a scheduler with the rights of a member of `role`.
     pub fn belong_to(&self, role: mesos_protocol::roles::Role) {
         self.owning_role.get_or_init(|| role);
@@ -138,8 +154,11 @@ impl Security {
     /// The principal of a message's sender: that of its certificate, or else of its credential.
     ///
     /// # Errors
-    /// The credential is wrong, or the sender has a login and the cluster has no users.
+    /// The credential is wrong, or the sender has a login and the cluster has no users or holds them.
     pub fn authenticate(&self, sender: &Sender, proof: Option<&str>) -> Result<Option<String>, String> {
+        if sender.is_login() && self.holds_users() {
+            return Err(UsersHeld.to_string());
+        }
         self.check_login(sender.is_login())?;
         self.peer_principal(sender.principal(), proof, sender.role, sender.address)
     }
@@ -250,6 +269,9 @@ impl Gate for Security {
         }
         if access == Access::Open {
             return Ok(());
+        }
+        if request.is_from_login() && self.holds_users() {
+            return Err(Response::error(503, &UsersHeld.to_string()));
         }
         let caller = Caller::of(request);
         let policy = self.policy();

@@ -16,6 +16,14 @@ pub const WATCH_INTERVAL: Duration = Duration::from_secs(60);
 
 pub const MAX_HEADER_BYTES: usize = 1024;
 
+/// Why restored masters refuse logins and passwords.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+#[error(
+    "the masters were restored from a backup, and admit no user until an agent has told them whose access was withdrawn since; \
+     start an agent of the cluster, or if none will return, run `mesos drain mark-gone` for each on a master's host"
+)]
+pub struct UsersHeld;
+
 /// Sent by position: add variants at the end, and change none. The agent retries.
 #[derive(Debug, Serialize, Deserialize, Wire)]
 #[wire(name = "mesos.access.withdrawals", version = 1)]

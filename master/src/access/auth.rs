@@ -8,6 +8,7 @@ use mesos_access::acl::Action;
 use mesos_access::passwords::Refusal;
 use mesos_access::security::Security;
 use mesos_access::security::check_password_is_current;
+use mesos_access::withdrawals::UsersHeld;
 use mesos_access::{Approver, Caller};
 use mesos_protocol::roles::Role;
 use serde::Deserialize;
@@ -50,9 +51,12 @@ pub(super) fn serve(services: Services, request: Request) -> BoxFuture<'static, 
 fn whoami(Services { node, .. }: &Services, request: &Request) -> Response {
     let (caller, policy) = (Caller::of(request), Security::of(node).policy());
     let user = caller.name().and_then(|name| Some(user_api::describe(name, policy.users.get(name)?)));
-    Response::json(
-        &json!({ "principal": caller.name(), "holds_key": caller.holds_key(), "enforced": policy.enforced, "user": user }),
-    )
+    let mut body =
+        json!({ "principal": caller.name(), "holds_key": caller.holds_key(), "enforced": policy.enforced, "user": user });
+    if Security::of(node).holds_users() {
+        body["users_held"] = json!(UsersHeld.to_string());
+    }
+    Response::json(&body)
 }
 
 /// Deploying a stack takes several actions, and is not one that an ACL can name.

@@ -12,11 +12,13 @@ use libprocess::http::{Credential, Response};
 use libprocess::identity::LoginError;
 use libprocess::{Node, Role, Sender};
 use mesos_access::passwords::{Logins, PASSWORD_MAX, Refusal, Verdict};
+use mesos_access::withdrawals::UsersHeld;
 use mesos_access::{Approver, Caller, messages};
 use mesos_protocol::messages::schedulers::StackScheduler;
 use ring::rand::{SecureRandom, SystemRandom};
 
 use super::users::PasswordHash;
+use super::withdrawals::hold;
 use crate::replicated::Replica;
 
 const PASSWORD_MIN: usize = 8;
@@ -81,6 +83,9 @@ impl Passwords {
     }
 
     pub(super) fn check(&self, node: &Node, name: &str, password: &str, source: IpAddr) -> BoxFuture<'static, Verdict> {
+        if self.replica.read(hold::is_on) {
+            return ready(Err(Refusal::Unavailable(UsersHeld.to_string()))).boxed();
+        }
         let Ok(credential) = Credential::new(name, password) else { return ready(Err(Refusal::Wrong)).boxed() };
         let stored = self.replica.read(|state| state.access.users.password(name));
         let password_set = stored.as_ref().map(|(_, set)| *set);

@@ -14,6 +14,7 @@ use mesos_access::security::Security;
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
+use super::withdrawals::hold;
 use crate::replicated::{Replica, Replicated};
 
 /// As many as a node can have peers.
@@ -36,6 +37,8 @@ pub(super) struct Publisher {
     version: Option<Version>,
     /// Oldest first. All know `version`.
     waiting: VecDeque<Watcher>,
+    /// Oldest first. They get the restored policy only after its [`hold`].
+    withheld: VecDeque<Watcher>,
     /// Encoded updates to `version`, by the number of edits that they start from.
     cached: LookupMap<u64, Watched>,
 }
@@ -46,7 +49,14 @@ impl Publisher {
         flags.master_acls.clone_from(&security.acls);
         flags.forbids_root = !root_submissions;
         let requires_users = security.requires_users();
-        Publisher { flags, requires_users, version: None, waiting: VecDeque::new(), cached: LookupMap::new() }
+        Publisher {
+            flags,
+            requires_users,
+            version: None,
+            waiting: VecDeque::new(),
+            withheld: VecDeque::new(),
+            cached: LookupMap::new(),
+        }
     }
 
     pub(super) fn watchers(&self) -> usize {
@@ -64,10 +74,29 @@ impl Publisher {
         self.refresh(replica, now);
         let principal = sender.principal().filter(|_| sender.role != Role::Agent).map(str::to_owned);
         let watcher = Watcher { principal, known, since: now, reply };
-        if self.version.is_some() && known == self.version && self.waiting.len() < MAX_WATCHERS {
+        if self.must_withhold(sender, known, replica) {
+            if self.withheld.len() < MAX_WATCHERS {
+                self.withheld.push_back(watcher);
+            } else {
+                watcher.reply.send(Watched::NotLeader);
+            }
+        } else if self.version.is_some() && known == self.version && self.waiting.len() < MAX_WATCHERS {
             self.waiting.push_back(watcher);
         } else {
             self.answer(watcher, replica);
+        }
+    }
+
+    /// A restored policy may have users who were removed since, so a node is safer with the policy that it has. A framework
+    /// without one refuses all users. Any other node would admit everybody, so it gets the restored policy.
+    fn must_withhold(&self, sender: &Sender, known: Option<Version>, replica: &Replica) -> bool {
+        let Some(version) = self.version else { return false };
+        if !replica.read(hold::is_on) {
+            return false;
+        }
+        match known {
+            Some(known) => known.epoch != version.epoch,
+            None => sender.role == Role::Framework,
         }
     }
 
@@ -80,7 +109,16 @@ impl Publisher {
                 self.answer(watcher, replica);
             }
         }
+        if !self.withheld.is_empty() && (version.is_none() || !replica.read(hold::is_on)) {
+            // The hold may have ended after `version` was read. The watcher then gets some users twice.
+            for watcher in std::mem::take(&mut self.withheld) {
+                self.answer(watcher, replica);
+            }
+        }
         let interval = watch_interval(self.waiting.len());
+        while let Some(watcher) = self.withheld.pop_front_if(|watcher| watcher.since + interval <= now) {
+            watcher.reply.send(Watched::Unchanged);
+        }
         while let Some(watcher) = self.waiting.pop_front_if(|watcher| watcher.since + interval <= now) {
             watcher.reply.send(Watched::Unchanged);
         }

@@ -2,9 +2,11 @@
 //!
 //! The leader notes each *withdrawal* of access as a key of the state store, so a backup has those that preceded it. A signed
 //! [`record`] of all of them is kept outside the log: [`copies`] puts it on the masters' disks and on some agents. Restored
-//! masters [`merge`] the records that they find, by applying the withdrawals that their state lacks.
+//! masters [`merge`] the records that they find, by applying the withdrawals that their state lacks. Until they
+//! have found one, a [`hold`] keeps the users out.
 
 pub(super) mod copies;
+pub(crate) mod hold;
 pub(crate) mod merge;
 mod record;
 #[cfg(test)]

@@ -119,6 +119,10 @@ impl Leader {
     ) -> bool {
         let Some(from) = sender.pid.as_ref().map(Pid::address) else { return false };
         let security = &self.admission.security;
+        // The driver repeats a subscription that gets no reply. A refusal would end the framework, and then its tasks.
+        if sender.is_login() && security.holds_users() {
+            return false;
+        }
         let checked = security.authenticate(sender, proof).and_then(|principal| match principal {
             None if security.authenticate_frameworks => {
                 Err("the master requires frameworks to authenticate; set --credential".to_owned())

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use libprocess::{
-    http::Request,
+    http::{Request, Response},
     prelude::*,
     testing::{Sim, seeds, simulate},
 };
@@ -196,6 +196,76 @@ fn restored_master_starts_with_the_withdrawals_in_its_old_directory() {
     });
 }
 
+async fn ask_as_bob(cluster: &Cluster) -> Response {
+    cluster.master().handle_request(as_bob(Request::get("/master/auth/whoami"))).await
+}
+
+async fn assert_users_held(cluster: &Cluster) {
+    let refusal = ask_as_bob(cluster).await;
+    assert_eq!(refusal.status, 503);
+    assert!(String::from_utf8_lossy(&refusal.body).contains("mesos drain mark-gone"));
+    assert!(cluster.read("/master/auth/whoami").await["users_held"].is_string());
+}
+
+async fn mark_missing_agents_gone(cluster: &Cluster) {
+    cluster.sim().clock().advance(secs(2)).await;
+    let state = cluster.read("/master/state").await;
+    for agent in state["recovered_slaves"].as_array().unwrap() {
+        let call = json!({ "type": "MARK_AGENT_GONE", "mark_agent_gone": { "agent_id": { "value": agent["id"] } } });
+        let mut request = Request { role: Some(Role::Operator), ..Request::post("/api/v1", &call) };
+        request.headers.insert("content-type".to_owned(), "application/json".to_owned());
+        assert!(cluster.master().handle_request(request).await.is_success());
+    }
+}
+
+/// Restores a backup without a local record, while the only agent is cut off.
+async fn restore_without_agent(cluster: &mut Cluster) {
+    cluster.until("the agent has registered", async |cluster| cluster.agents_registered().await == 1).await;
+    let backup = back_up_and_withdraw(cluster).await;
+    cluster.cut(cluster.agent(0));
+    cluster.restore_master(&backup).await;
+    cluster.sim().clock().advance(secs(30)).await;
+    assert_users_held(cluster).await;
+}
+
+#[test]
+fn restored_master_holds_users_until_an_agent_returns() {
+    simulate(seeds(5).quick(1), async |sim| {
+        let mut cluster = Cluster::new(&sim).start().await;
+        cluster.install_gates();
+        cluster.add_agent().await;
+        let scheduler = [cluster.shop("shop").await.node];
+        restore_without_agent(&mut cluster).await;
+        // The scheduler keeps the policy from before the restore, which lacks the removed user.
+        assert_users_after(&sim, 1, &scheduler, &["bob", "carl"]).await;
+        cluster.heal();
+        cluster.until("users are admitted", async |cluster| ask_as_bob(cluster).await.status != 503).await;
+        assert_users_after(&sim, 2, &scheduler, &["bob", "carl"]).await;
+        assert_withdrawn(&cluster).await;
+    });
+}
+
+#[test]
+fn agent_without_a_record_ends_the_hold() {
+    simulate(seeds(2).quick(1), async |sim| {
+        // Like an agent of release 0.6.0, an agent without a gate keeps no record.
+        let mut cluster = Cluster::new(&sim).agents(1).start().await;
+        restore_without_agent(&mut cluster).await;
+        cluster.heal();
+        cluster.until("users are admitted", async |cluster| ask_as_bob(cluster).await.status == 200).await;
+    });
+}
+
+#[test]
+fn marking_agents_gone_ends_the_hold() {
+    simulate(seeds(2).quick(1), async |sim| {
+        let mut cluster = Cluster::new(&sim).agents(1).start().await;
+        restore_without_agent(&mut cluster).await;
+        mark_missing_agents_gone(&cluster).await;
+        cluster.until("users are admitted", async |cluster| ask_as_bob(cluster).await.status == 200).await;
+    });
+}
+
 #[test]
 fn members_use_only_agents_that_enforce_the_policy() {
     simulate(seeds(5).quick(1), async |sim| {
@@ -233,6 +303,8 @@ fn snapshot_format_6_opens() {
         let mut cluster = Cluster::new(&sim).start().await;
         cluster.restore_master(&fixture("registry-6.backup")).await;
         assert_eq!(users(cluster.master()), ["ada", "bob", "marathon"]);
+        mark_missing_agents_gone(&cluster).await;
+        cluster.until("users are admitted", async |cluster| ask_as_bob(cluster).await.status == 200).await;
         let whoami = cluster.master().handle_request(as_bob(Request::get("/master/auth/whoami"))).await;
         let whoami: Value = serde_json::from_slice(&whoami.body).unwrap();
         assert_eq!(whoami["user"]["grants"], json!([{ "level": "member", "role": "eng", "run_as": ["nobody"] }]));

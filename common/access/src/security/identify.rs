@@ -16,7 +16,7 @@ use libprocess::{
 use mesos_protocol::messages::task_nodes::MASTER_CALL_ROUTE;
 
 use super::{SCHEDULER_API, Security};
-use crate::{call_tokens, messages, passwords::Refusal, policy::User};
+use crate::{call_tokens, messages, passwords::Refusal, policy::User, withdrawals::UsersHeld};
 
 /// One realm for all daemons, because they take the same passwords.
 const CHALLENGE: &str = r#"Basic realm="mesos""#;
@@ -78,6 +78,10 @@ pub(super) fn under_policy(
     let Some(credential) = request.basic_credential() else {
         return Some(ready(Err(unauthorized("this cluster requires a user name and password"))).boxed());
     };
+    // Before the check, which would count the attempt as a failed login.
+    if security.holds_users() {
+        return Some(ready(Err(Response::error(503, &UsersHeld.to_string()))).boxed());
+    }
     let address = request.asker.as_deref().and_then(|asker| asker.parse::<SocketAddr>().ok());
     let source = address.map_or(Ipv4Addr::LOCALHOST.into(), |address| address.ip());
     let name = credential.principal().to_owned();

@@ -12,8 +12,8 @@ use mesos_access::withdrawals::{Answer, Request, WATCH_INTERVAL};
 use mesos_protocol::ids::ClusterId;
 use mesos_protocol::values::Blob;
 
-use super::merge;
 use super::record::{Body, Header, Keys, is_cluster};
+use super::{hold, merge};
 use crate::access::{Message, Server, Services};
 
 /// So many agents get each change. That is enough copies, and a change costs the same in a cluster of any size.
@@ -27,6 +27,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 pub(crate) enum Event {
     Agent(Sender, Request),
     Merged(Result<(), libprocess_raft::Error>, Reply<Answer>),
+    HoldChecked,
 }
 
 pub(in crate::access) struct Copies {
@@ -39,11 +40,29 @@ pub(in crate::access) struct Copies {
     /// The agents that have the current record, and since when they wait.
     watchers: BTreeMap<SocketAddr, (Duration, Reply<Answer>)>,
     is_merging: bool,
+    is_checking_hold: bool,
 }
 
 impl Copies {
     pub(in crate::access) fn new(file: Option<PathBuf>) -> Copies {
-        Copies { file, stored: Arc::default(), current: None, watchers: BTreeMap::new(), is_merging: false }
+        Copies {
+            file,
+            stored: Arc::default(),
+            current: None,
+            watchers: BTreeMap::new(),
+            is_merging: false,
+            is_checking_hold: false,
+        }
+    }
+
+    /// Call it every second, on every master.
+    pub(in crate::access) fn check_hold(&mut self, services: &Services, ctx: &mut Context<Server>) {
+        if self.is_checking_hold || !services.replica.is_leading() || !services.replica.read(hold::is_on) {
+            return;
+        }
+        self.is_checking_hold = true;
+        let checking = hold::end_if_no_record_is_left(services.clone());
+        ctx.without_deadline(|ctx| ctx.pipe(checking, |()| Message::Withdrawals(Event::HoldChecked)));
     }
 
     /// Call it every second, on every master.
@@ -99,6 +118,7 @@ impl Copies {
                 // The agent's deadline must not cut a merge short.
                 ctx.without_deadline(|ctx| ctx.pipe(merging, |outcome| Message::Withdrawals(Event::Merged(outcome, reply))));
             }
+            Event::HoldChecked => self.is_checking_hold = false,
             Event::Merged(Ok(()), reply) => {
                 self.is_merging = false;
                 self.refresh(services);

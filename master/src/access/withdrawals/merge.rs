@@ -10,7 +10,7 @@ use libprocess_raft::StateMachine;
 use mesos_protocol::messages::state::{CommitId, Write};
 
 use super::record::{Body, Keys};
-use super::{NAMESPACE, Withdrawal, Withdrawn, stored, writes};
+use super::{NAMESPACE, Withdrawal, Withdrawn, hold, stored, writes};
 use crate::access::log::{Encoded, Entry};
 use crate::access::users::{Change, Edit, PasswordHash};
 use crate::access::{Services, call_tokens, logouts, stacks::KEYS_PER_COMMIT};
@@ -67,7 +67,12 @@ fn of_record(node: &Node, state: &Replicated, record: &[u8]) -> Result<Vec<Comma
         return Ok(Vec::new());
     }
     let now = node.clock().since_epoch().as_millis() as u64;
-    Ok(commands(state, &body, now, u128::from_le_bytes(node.random().bytes())))
+    let mut merged = commands(state, &body, now, u128::from_le_bytes(node.random().bytes()));
+    // Last, so that users stay out if the merge is cut short.
+    if hold::is_on(state) {
+        merged.push(hold::end(node));
+    }
+    Ok(merged)
 }
 
 /// `now` is in milliseconds since the Unix epoch, and `session` is random.

@@ -10,7 +10,7 @@ use mesos_protocol::ids::ClusterId;
 use ring::hmac;
 use serde::{Deserialize, Serialize};
 
-use super::{NAMESPACE, Withdrawal, stored};
+use super::{NAMESPACE, Withdrawal, hold, stored};
 use crate::access::logouts;
 use crate::replicated::Replicated;
 
@@ -48,6 +48,10 @@ pub(super) enum Invalid {
 impl Header {
     /// `None` while there is nothing to record. `key_id` names the signing key.
     pub(super) fn of(state: &Replicated, key_id: Option<&str>) -> Option<Header> {
+        // Such a record would lack the earlier withdrawals, and yet end the hold of a second restore.
+        if hold::is_on(state) {
+            return None;
+        }
         let has_users = !state.access.users.is_empty();
         let mut hasher = DefaultHasher::new();
         (key_id, has_users, &state.identities.revoked).hash(&mut hasher);
