@@ -21,6 +21,10 @@ use self::directory::DirectoryFlags;
 use super::on;
 use crate::{daemons::with_master_stopped, failure::Failure, output, remote::RemoteFlags};
 
+const AFTER_RESTORE: &str = "note: secrets are as in the backup; repeat each `mesos secret put` and `mesos secret remove` that \
+    followed it, before you start the schedulers\n\
+    note: if the old work directory is lost, users cannot log in until an agent has returned; the cluster key works";
+
 const MAX_BACKUP_BYTES: usize = 2 << 30;
 
 #[derive(Subcommand, Debug)]
@@ -80,7 +84,9 @@ pub(super) fn run(command: &RegistryCommand, as_json: bool) -> Result<(), Failur
         RegistryCommand::Restore { file, directory } => {
             let work_dir = &directory.for_next_start()?;
             let explain = |failure: Failure| Failure::new(format!("cannot restore {}: {}", file.display(), failure.why));
-            report("restored", work_dir, &restore(file, work_dir).map_err(explain)?, as_json)
+            report("restored", work_dir, &restore(file, work_dir).map_err(explain)?, as_json)?;
+            eprintln!("{AFTER_RESTORE}");
+            Ok(())
         }
         RegistryCommand::Recover { directory, dry_run } => {
             let work_dir = &if *dry_run { directory.for_reading()? } else { directory.for_next_start()? };

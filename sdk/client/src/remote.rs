@@ -34,7 +34,11 @@ use serde_json::Value;
 
 use self::replies::{Agents, Neighbours, Task, TaskPage};
 pub use self::{
-    findings::ActorFindings, labels::Names, leader::FAILOVER_TIMEOUT, schedulers::Scheduler, stuck::StuckActor,
+    findings::ActorFindings,
+    labels::Names,
+    leader::{FAILOVER_TIMEOUT, why_master_waits},
+    schedulers::Scheduler,
+    stuck::StuckActor,
     task_nodes::TaskNode,
 };
 use crate::{failure::Failure, identity::Identity};

@@ -127,7 +127,13 @@ impl Prober<'_> {
                     report.findings.extend(self.paths(leader).await);
                 }
             }
-            Err(error @ mesos_detector::Error::NoLeader(_)) => report.findings.push(Finding::error("leader", error)),
+            Err(mesos_detector::Error::NoLeader(master)) => {
+                let message = match mesos_client::remote::why_master_waits(self.node, master).await {
+                    Some(failure) => failure.why,
+                    None => mesos_detector::Error::NoLeader(master).to_string(),
+                };
+                report.findings.push(Finding::error("leader", message));
+            }
             Err(_) => report.findings.push(Finding::error("leader", "no master answers")),
         }
         report

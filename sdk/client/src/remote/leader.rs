@@ -7,13 +7,14 @@ use futures_util::{
     future::{join_all, select},
 };
 use libprocess::{
-    AskError, Role,
+    AskError, Node, Role,
     conditions::Kind,
     http::{Request, Response},
     time::{millis, secs},
 };
 use mesos_detector::Error;
 use mesos_node::login::{Context, Contexts};
+use serde_json::Value;
 
 use super::{ANSWER_MAX, Remote};
 use crate::failure::Failure;
@@ -28,6 +29,14 @@ pub(super) const CONNECT_TIMEOUT: Duration = secs(3);
 const RETRY_TIMEOUT: Duration = secs(2);
 
 const RETRY_DELAY: Duration = millis(50);
+
+/// What keeps a running master from electing a leader, such as a lost state. `None` if it only lacks a majority.
+pub async fn why_master_waits(node: &Node, master: SocketAddr) -> Option<Failure> {
+    let response = node.fetch(master, Request::get("/master/masters"), ANSWER_MAX).await.ok()?;
+    let group: Value = serde_json::from_slice(&response.body).ok()?;
+    let reason = group["waiting_for"].as_str()?;
+    Some(Failure::new(format!("the master at {master} is running, but no leader was found: {reason}")))
+}
 
 impl Remote {
     /// Waits up to `timeout` for an election. Fails at once if no master is running.
@@ -116,6 +125,11 @@ impl Remote {
             return Failure::new(format!(
                 "no master leads, and the one at {master} reports \"{kind}\"; its log has the remedy"
             ));
+        }
+        if let Error::NoLeader(master) = error
+            && let Some(failure) = why_master_waits(&self.node, *master).await
+        {
+            return failure;
         }
         self.no_leader(error)
     }

@@ -259,11 +259,17 @@ fn master_without_state_waits_for_a_restore() {
     let mut waiting = site.daemon(host, "master", &["master"]);
     waiting.wait_for("mesos cluster init --new-cluster", TIMEOUT);
     assert_eq!(site.https("-o /dev/null -w '%{http_code}'", "m1.test:5050/flags", ".").trim(), "401");
+    for command in ["status", "doctor"] {
+        let ended = site.start(host, &[command]).wait(TIMEOUT);
+        let printed = format!("{}{}", ended.stdout, ended.stderr);
+        assert!(printed.contains("has no state") && printed.contains("mesos registry restore"), "{ended:?}");
+    }
     stop(waiting);
 
     let elsewhere = site.start(host, &["registry", "restore", "backup", "--work_dir=10.70.0.10"]).wait(TIMEOUT);
     assert!(elsewhere.status == 1 && elsewhere.stderr.contains("10.70.0.10/master, not"), "{elsewhere:?}");
-    site.run(host, &["registry", "restore", "backup"]);
+    let restored = site.start(host, &["registry", "restore", "backup"]).wait(TIMEOUT);
+    assert!(restored.status == 0 && restored.stderr.contains("mesos secret put"), "{restored:?}");
     let _restored = site.daemon(host, "master", &["master"]);
     assert!(site.run_as_user(&["user", "list"]).contains("bob"));
 }
