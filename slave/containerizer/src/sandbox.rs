@@ -158,7 +158,7 @@ fn run_of(path: &SandboxPath) -> Result<ContainerId, FileError> {
 
 /// Opens a path without following links out of the sandbox. Tasks can create such links, and the agent has wider read access
 /// than they do.
-fn open(work_dir: &WorkDir, path: &SandboxPath, flags: OFlag) -> Result<File, FileError> {
+fn open(work_dir: Option<&WorkDir>, path: &SandboxPath, flags: OFlag) -> Result<File, FileError> {
     let (runs, run) = (path.runs(), run_of(path)?);
     let flags_of_run = OFlag::O_NOFOLLOW | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC;
     let mut how = fs::OpenOptions::new();
@@ -168,7 +168,7 @@ fn open(work_dir: &WorkDir, path: &SandboxPath, flags: OFlag) -> Result<File, Fi
     let flags = flags | OFlag::O_RDONLY | OFlag::O_NONBLOCK | OFlag::O_NOCTTY | OFlag::O_CLOEXEC;
     let resolve = ResolveFlag::RESOLVE_BENEATH | ResolveFlag::RESOLVE_NO_MAGICLINKS;
     let rest = Path::new(&path.rest);
-    let (root, rest) = in_volume(work_dir, &run, &root, rest).unwrap_or((root, rest));
+    let (root, rest) = work_dir.and_then(|work_dir| in_volume(work_dir, &run, &root, rest)).unwrap_or((root, rest));
     let rest = if rest.as_os_str().is_empty() { Path::new(".") } else { rest };
     let opened = openat2(&root, rest, OpenHow::new().flags(flags).resolve(resolve));
     match opened {
@@ -189,7 +189,7 @@ fn in_volume<'a>(work_dir: &WorkDir, id: &ContainerId, sandbox: &File, path: &'a
 }
 
 /// See [`crate::host::Sandboxes::read`].
-pub(crate) fn read(work_dir: &WorkDir, path: &SandboxPath, offset: Option<u64>, length: usize) -> Result<Chunk, FileError> {
+pub(crate) fn read(work_dir: Option<&WorkDir>, path: &SandboxPath, offset: Option<u64>, length: usize) -> Result<Chunk, FileError> {
     let length = length.min(READ_MAX);
     let is_stream = STREAMS.contains(&path.rest.rsplit('/').next().unwrap_or_default());
     let open_by_age = |age| {
@@ -239,7 +239,7 @@ fn read_file(path: &SandboxPath, file: &File, offset: Option<u64>, length: usize
 }
 
 /// See [`crate::host::Sandboxes::browse`].
-pub(crate) fn browse(work_dir: &WorkDir, path: &SandboxPath) -> Result<Vec<Entry>, FileError> {
+pub(crate) fn browse(work_dir: Option<&WorkDir>, path: &SandboxPath) -> Result<Vec<Entry>, FileError> {
     let folder = open(work_dir, path, OFlag::O_DIRECTORY)?;
     let listed = fs::read_dir(format!("/proc/self/fd/{}", folder.as_raw_fd()));
     let mut entries = Vec::new();

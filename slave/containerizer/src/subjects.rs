@@ -114,12 +114,12 @@ fn access<T: Send + 'static>(call: impl FnOnce() -> Result<T, FileError> + Send 
 impl Sandboxes for Files {
     fn read(&self, file: SandboxPath, offset: Option<u64>, length: usize) -> Boxed<Result<Chunk, FileError>> {
         let work_dir = self.0.clone();
-        access(move || sandbox::read(&work_dir, &file, offset, length))
+        access(move || sandbox::read(Some(&work_dir), &file, offset, length))
     }
 
     fn browse(&self, folder: SandboxPath) -> Boxed<Result<Vec<Entry>, FileError>> {
         let work_dir = self.0.clone();
-        access(move || sandbox::browse(&work_dir, &folder))
+        access(move || sandbox::browse(Some(&work_dir), &folder))
     }
 
     fn role(&self, path: SandboxPath) -> Boxed<Result<(ContainerId, Option<Role>), FileError>> {

@@ -48,7 +48,6 @@ fn subscriber_follows_a_task() {
     assert_eq!(state["flags"]["registry"], "replicated_log");
     let agent = state["slaves"][0]["pid"].as_str().unwrap().strip_prefix("slave(1)@").unwrap();
     let (_, same) = run(&testbed, curl(&testbed, &format!("{address}/master/state"), &[]));
-    let same: serde_json::Value = serde_json::from_slice(same.as_ref()).unwrap();
     assert_eq!([&same["slaves"][0]["pid"], &same["start_time"]], [&state["slaves"][0]["pid"], &state["start_time"]]);
     for daemon in [agent, &address] {
         let (_, version) = run(&testbed, curl(&testbed, &format!("{daemon}/version"), &[]));

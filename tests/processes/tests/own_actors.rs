@@ -152,7 +152,7 @@ fn crawler_keeps_the_results_that_finish_without_a_scheduler() {
         (scheduler, format!("http://127.0.0.1:{port}"))
     };
     let call = |url: &str, request| -> Value {
-        let response = wait(client.send(url, request, TIMEOUT));
+        let response = wait(client.request(url, request, TIMEOUT));
         response.ok().and_then(|response| serde_json::from_slice(&response.body).ok()).unwrap_or_default()
     };
     let root = format!("http://{}/", site.address);

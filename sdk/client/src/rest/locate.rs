@@ -95,6 +95,7 @@ fn choose(name: &str, listed: &Trusted) -> Found {
 
 #[cfg(test)]
 mod tests {
+    use serde::Deserialize;
     use serde_json::{Value, json};
 
     use super::*;

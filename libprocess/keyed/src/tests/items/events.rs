@@ -20,7 +20,7 @@ async fn open(server: &Arc<Server>, query: &str) -> Reader {
 /// What arrives until there is a pause of two seconds, or the response ends.
 async fn received(sim: &Sim, reader: &Reader) -> String {
     let mut bytes = Vec::new();
-    while let Some(Ok(Some(piece))) = within(sim.test_node(), secs(2), reader.read()).await {
+    while let Some(Ok(Some(piece))) = sim.test_node().within(secs(2), reader.read()).await {
         bytes.extend(piece);
     }
     String::from_utf8(bytes).unwrap()
