@@ -144,7 +144,8 @@ class Shop(Site):
 
     def deploy(self):
         step("deploy the shop")
-        self.laptop.run(f"cp '{ROOT / 'tests/systems/catalogue/outages_web.py'}' .; cat >stack.yaml", input=json.dumps(STACK))
+        web = ROOT / "tests/systems/catalogue/outages_web.py"
+        self.laptop.run(f"cp '{web}' .; cat >stack.yaml", input=json.dumps(STACK))
         self.mesos("service", "up", "stack.yaml", "--wait")
 
     def as_administrator(self, command):
