@@ -321,7 +321,9 @@ pub fn typed<T: DeserializeOwned>(reply: &Value) -> Result<T, Failure> {
 }
 
 fn unreadable(error: mesos_driver::json::Error) -> Failure {
-    Failure::new(printable(&format!("cannot read the scheduler's reply: {error}; use a `mesos` of its version")))
+    Failure::new(printable(&format!(
+        "the scheduler seems to be of another release; upgrade the scheduler, or use a `mesos` of its version (its reply: {error})"
+    )))
 }
 
 #[cfg(test)]

@@ -41,7 +41,7 @@ impl ConsentFlags {
     /// Fails unless the user agrees to every effect.
     pub fn require(self, plan: &Plan) -> Result<(), Failure> {
         let Some(missing) = self.missing(plan) else { return Ok(()) };
-        match ask(&format!("This would also:\n{}\nContinue?", missing.list)) {
+        match ask(&format!("This would:\n{}\nContinue?", missing.list)) {
             Some(true) => Ok(()),
             Some(false) => Err(Failure::new("nothing was changed")),
             None => Err(missing.refusal()),
@@ -83,7 +83,7 @@ struct Missing {
 
 impl Missing {
     fn refusal(&self) -> Failure {
-        Failure::new(format!("nothing was changed, because this would also:\n{}\nTo agree, add {}.", self.list, self.flags))
+        Failure::new(format!("nothing was changed, because this would:\n{}\nTo agree, add {}.", self.list, self.flags))
     }
 }
 
@@ -115,7 +115,7 @@ mod tests {
         ]);
         let refusal = |yes, destroy_data| ConsentFlags { yes, destroy_data }.missing(&plan).map(|one| one.refusal().why);
         let expected = |list: &str, flags: &str| {
-            Some(format!("nothing was changed, because this would also:\n{list}\nTo agree, add {flags}."))
+            Some(format!("nothing was changed, because this would:\n{list}\nTo agree, add {flags}."))
         };
         assert_eq!(
             refusal(false, false),
