@@ -390,6 +390,11 @@ impl Spec {
         self.policy.confirms
     }
 
+    /// Whether its stack's file says that clients need no login.
+    pub(crate) fn is_open(&self) -> bool {
+        self.security.as_ref().is_some_and(|security| !security.auth.get())
+    }
+
     /// Whether load balancers get it.
     pub(crate) fn is_balanced(&self) -> bool {
         self.service.labels.keys().any(|key| key.starts_with("HAPROXY_"))

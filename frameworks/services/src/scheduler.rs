@@ -364,7 +364,7 @@ impl Services {
     pub(crate) fn outdate_unknown_revisions(&mut self, name: &str, step: &mut Step) {
         let services = self.stacks.get_mut(name).into_iter().flat_map(|stack| stack.services.values_mut());
         let mut groups = Vec::new();
-        for service in services.filter(|service| !service.of_unknown_revision().is_empty()) {
+        for service in services.filter(|service| service.state.awaits_deploy || !service.of_unknown_revision().is_empty()) {
             service.outdate_unknown_revisions(step);
             groups.push(service.spec.group());
         }

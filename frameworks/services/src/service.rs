@@ -58,6 +58,10 @@ pub(crate) struct State {
     /// backup, so no dependent is restarted for their stored addresses.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) unconfirmed: BTreeSet<u32>,
+    /// A task that was found after a restore of the masters may have a password or secret that the restored revision lacks.
+    /// No instance starts until a user has chosen a revision.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) awaits_deploy: bool,
     /// The ids of the volumes that its instances have given up. They go with the stack's data, even if their hosts are away then.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) replaced_volumes: BTreeSet<String>,
@@ -345,13 +349,13 @@ impl Service {
         let demand = |version| versions.get(&version).unwrap_or(spec).demand();
         let mut target = Target::new(self.version, self.index_limit(), &spec.policy, &demand);
         target.is_on_every_agent = spec.service.is_on_every_agent();
-        target.is_held = conditions.is_held;
+        target.is_held = conditions.is_held || (self.state.awaits_deploy && !conditions.stops);
         target.may_fail = conditions.may_fail && !self.state.backups.needs_idle_tasks();
         target.skips_canaries = conditions.is_rolling_back;
         target.skips_leaving = self.state.skips_leaving;
         target.data_set = Some(&spec.stack.id);
         target.waiting.clone_from(&self.search.waiting);
-        if !step.await_tasks(&spec.group()) || conditions.is_unreleased {
+        if !step.await_tasks(&spec.group()) || conditions.is_unreleased || self.state.awaits_deploy {
             target.waiting.extend(0..target.count);
         }
         if let Some(role) = &spec.service.update.last {

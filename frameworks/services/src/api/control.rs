@@ -69,7 +69,16 @@ pub(super) fn change_service(
     action: &str,
     step: &mut Step,
 ) -> Result<(), ApiError> {
-    find_service(services, call, stack_name, name)?.check_not_busy().map_err(conflict)?;
+    let service = find_service(services, call, stack_name, name)?;
+    // A backup that waits for a lost host must not block the way out.
+    if action != "replace" || service.host_awaited_by_backup().is_none() {
+        service.check_not_busy().map_err(conflict)?;
+    }
+    if action != "scale"
+        && let Some(warning) = service.deploy_warning()
+    {
+        return Err(conflict(warning));
+    }
     let group = format!("{stack_name}.{name}");
     if action == "scale" {
         return scale(services, call, &group, step);
@@ -155,6 +164,7 @@ fn replace(service: &mut Service, call: &Call<'_>, step: &mut Step) -> Result<()
              wait until another instance is ready, or add --yes to start empty and keep the old volume"
         )));
     }
+    service.fail_backup(&format!("instance {index} was replaced"), step);
     service.replace(index, destroy_data, step);
     service.release_lost_volumes(index, step);
     if service.state.missing.contains(&index) {

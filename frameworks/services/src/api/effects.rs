@@ -117,7 +117,18 @@ fn start(stopped: Option<&Service>, spec: &Spec, count: u32, step: &Step) -> Vec
     if kept == 0 && recovery::lost_volumes(&spec.group(), step).iter().any(|one| one.offer.role == spec.stack.role) {
         descriptions.push(format!("use the volumes that {name} had before the restore, and restart the tasks on them"));
     }
-    descriptions.into_iter().map(|description| Effect::named(Action::Start, spec.group(), description)).collect()
+    let starts = descriptions.into_iter().map(|description| Effect::named(Action::Start, spec.group(), description));
+    starts.chain(stopped.and_then(|service| lost_auth(service, spec))).collect()
+}
+
+/// An open revision needs consent if the instances may have had a password before the masters were restored.
+fn lost_auth(service: &Service, next: &Spec) -> Option<Effect> {
+    if !service.state.awaits_deploy || !next.is_open() {
+        return None;
+    }
+    let description =
+        format!("start {} without a password, although it may have had one before the masters' restore", next.name);
+    Some(Effect::implied(Action::Break, next.group(), description))
 }
 
 fn update(running: &Service, spec: &Spec, count: u32) -> Vec<Effect> {
@@ -136,12 +147,13 @@ fn update(running: &Service, spec: &Spec, count: u32) -> Vec<Effect> {
     let changed = Vec::from_iter(members.into_iter().filter(|key| before.get(*key) != after.get(*key)).cloned());
     if !changed.is_empty() {
         add(Action::Update, format!("update the instances of {name}, for {}", changed.join(", ")));
-    } else if !running.of_unknown_revision().is_empty() {
+    } else if running.state.awaits_deploy || !running.of_unknown_revision().is_empty() {
         add(Action::Update, format!("update the instances of {name} whose revision the restored state lacks"));
     }
     if let Some(reason) = spec.describe_moved_tag(&running.spec) {
         add(Action::Update, format!("update the instances of {name}, {reason}"));
     }
+    effects.extend(lost_auth(running, spec));
     effects
 }
 

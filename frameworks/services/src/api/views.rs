@@ -140,9 +140,7 @@ fn service(services: &Services, stack: &Deployment, service: &Service, max_insta
     // A service that waits for another's hook has nothing to say.
     let own_message = first_message.or(incomplete).or(awaited.map(|group| format!("waiting for {group}"))).or_else(unready);
     let own_message = if service.conditions.is_unreleased { None } else { own_message };
-    // The message is about the whole stack, so only one service shows it.
-    let is_first = stack.services.keys().next() == Some(name);
-    let own_message = if is_first { own_message.or(stack.removal.message.clone()) } else { own_message };
+    let own_message = own_message.or_else(|| removal_message(stack, name));
     ServiceView {
         name: service.spec.name.clone(),
         stateful: service.spec.service.stateful,
@@ -159,7 +157,7 @@ fn service(services: &Services, stack: &Deployment, service: &Service, max_insta
             .map(|(_, replica)| replica.failures.max(hook_failures(replica).unwrap_or(0)))
             .fold(release_failures, u32::max),
         is_failing: release_failures > 0 || service.is_failing(step),
-        message: service.state.backups.progress().or(service.move_progress()).or(release_progress).or(own_message),
+        message: service.backup_progress().or(service.move_progress()).or(release_progress).or(own_message),
         ports: service.spec.port_names().cloned().collect(),
         dependencies: service.spec.dependencies().cloned().collect(),
         dns: service.spec.dns_name(&services.name),
@@ -176,9 +174,20 @@ fn service(services: &Services, stack: &Deployment, service: &Service, max_insta
     }
 }
 
+/// Only one service shows what a removal waits for: the owner of the volume that the message names, or else the first.
+fn removal_message(stack: &Deployment, name: &str) -> Option<String> {
+    let message = stack.removal.message.as_ref()?;
+    let is_named = |service: &&String| message.contains(&format!(" {}.{service}.", stack.state.identity.name));
+    let shown_by = stack.services.keys().find(is_named).or(stack.services.keys().next())?;
+    (shown_by == name).then(|| message.clone())
+}
+
 fn message(service: &Service, index: u32, replica: &Replica, step: &Step) -> Option<String> {
     if let Some(message) = service.search.messages.get(&index) {
         return Some(message.clone());
+    }
+    if service.state.awaits_deploy && replica.run.is_none() {
+        return service.deploy_warning();
     }
     if service.conditions.is_unreleased && replica.run.is_none() {
         return Some("waiting for the hook release".to_owned());

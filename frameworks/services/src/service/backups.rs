@@ -160,9 +160,47 @@ impl Service {
         self.state.backups.is_incomplete && self.state.backups.operation.is_none() && !self.conditions.stops
     }
 
+    /// The unreachable host that the backup or restore in progress waits for.
+    pub(crate) fn host_awaited_by_backup(&self) -> Option<&str> {
+        let operation = self.state.backups.operation.as_ref()?;
+        let mut in_service = self.replicas.all().range(..self.index_limit());
+        in_service.find_map(|(index, replica)| {
+            if operation.stage != Stage::Stop && !operation.pending.contains(index) {
+                return None;
+            }
+            Some(replica.unreachable()?.site.location.hostname())
+        })
+    }
+
+    /// The stage of the backup or restore in progress, and what holds it up.
+    pub(crate) fn backup_progress(&self) -> Option<String> {
+        let progress = self.state.backups.progress()?;
+        match self.host_awaited_by_backup() {
+            Some(host) => Some(format!("{progress}, but {host} is unreachable; if that host is lost, replace its instance")),
+            None => Some(progress),
+        }
+    }
+
+    /// A restore writes to the volume of every instance.
+    fn check_reachable(&self) -> Result<(), String> {
+        for (index, replica) in self.replicas.all().range(..self.index_limit()) {
+            if let Some(run) = replica.unreachable() {
+                let (host, group) = (run.site.location.hostname(), self.spec.group());
+                return Err(format!(
+                    "instance {index} is on {host}, which is unreachable; bring that host back, or first run \
+                     `mesos service replace {group}-{index}`"
+                ));
+            }
+        }
+        Ok(())
+    }
+
     /// Whether all instances have the current revision, and none is being added or removed.
     pub(super) fn check_unchanging(&self) -> Result<(), String> {
         self.check_not_busy()?;
+        if let Some(warning) = self.deploy_warning() {
+            return Err(warning);
+        }
         let count = self.index_limit();
         let is_current = self.replicas.all().range(..count).all(|(_, replica)| {
             // Idle tasks are all restarted at once, so it is enough that their successors will be current.
@@ -211,6 +249,7 @@ impl Service {
 
     /// With an empty name, it takes this service's newest backup.
     pub(crate) fn start_restore(&mut self, location: String, name: String, step: &mut Step) -> Result<BackupView, String> {
+        self.check_reachable()?;
         self.check_unchanging()?;
         if let Some(kept) = self.replicas.all().range(self.index_limit()..).find_map(|(_, replica)| replica.home.as_ref()) {
             return Err(format!(

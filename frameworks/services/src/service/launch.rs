@@ -27,6 +27,7 @@ use sha2::{Digest, Sha256};
 use super::{
     addresses::Addresses,
     backups::{IDLE, discard_staged},
+    found::label_secrets,
     members::{Dependencies, Member},
 };
 use crate::{
@@ -439,6 +440,6 @@ fn discovery(spec: &Spec, member: &Member, version: &str, addresses: &Addresses)
         location: None,
         version: Some(version.to_owned()),
         ports: spec.port_names().map(port).collect(),
-        labels: addresses.labels(),
+        labels: label_secrets(addresses.labels(), spec),
     }
 }

@@ -51,12 +51,13 @@ impl Service {
         if let Some(index) = self.stalled_restart(step) {
             warnings.push(format!("instance {index} has an outdated address of a dependency, and its restart has stalled"));
         }
-        if self.spec.service.stateful
+        if let Some(warning) = self.deploy_warning() {
+            warnings.push(warning);
+        } else if self.spec.service.stateful
             && let Some(index) = self.of_unknown_revision().first()
         {
-            warnings.push(format!(
-                "instance {index} runs a revision that the masters' restored state lacks; deploy the stack's latest file again"
-            ));
+            let advice = self.redeploy_advice();
+            warnings.push(format!("instance {index} runs a revision that the masters' restored state lacks; {advice}"));
         }
         warnings
     }

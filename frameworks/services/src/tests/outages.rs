@@ -223,3 +223,38 @@ fn rollback_skips_a_revision_that_release_0_5_0_has_left() {
     let changes = Rig::with(stored).deploy_and_roll_back();
     assert!(changes.contains("to revision 1, past 2"), "{changes}");
 }
+
+#[test]
+fn record_that_awaits_a_deploy_opens_whole() {
+    let stored: Value = serde_json::from_str(include_str!("../../fixtures/awaits-deploy-1.json")).unwrap();
+    let state: crate::service::State = serde_json::from_value(stored.clone()).unwrap();
+    assert!(state.awaits_deploy);
+    assert_eq!(json!(state), stored);
+}
+
+#[test]
+fn task_that_a_found_one_has_replaced_is_no_failure() {
+    let tasks = [newer_web_task(DATABASE_PORT)];
+    let mut rig = Rig::with(released_state());
+    let of_backup = rig.web_task();
+    rig.0.update(&of_backup, TaskState::Lost);
+    rig.0.apply(|services, step| services.on_restored(&tasks, step));
+    let rows = rig.0.call("GET", "/framework/list", Value::Null).1.to_string();
+    assert!(!rows.contains("a task has failed"), "{rows}");
+}
+
+#[test]
+fn found_task_with_another_secret_needs_a_deploy() {
+    let mut task = newer_web_task(DATABASE_PORT);
+    let discovery = task.discovery.as_mut().unwrap();
+    discovery.version = Some("newer".to_owned());
+    discovery.labels = discovery.labels.clone().with("mesos.secrets", "0123abcd".to_owned());
+    let tasks = [task];
+    let mut rig = Rig::with(released_state());
+    rig.0.apply(|services, step| services.on_restored(&tasks, step));
+    rig.0.fail_over();
+    assert!(rig.get("stacks/shop").to_string().contains("no instance starts"));
+
+    rig.up(&shop(3)).unwrap();
+    assert!(!rig.get("stacks/shop").to_string().contains("no instance starts"));
+}

@@ -255,3 +255,55 @@ fn scheduler_that_cannot_store_its_first_id_registers_once() {
         assert_eq!(ids().await, registered);
     });
 }
+
+#[test]
+fn open_revision_does_not_start_after_a_newer_one() {
+    simulate(seeds(10).quick(1), async |sim| {
+        let mut rig = Rig::new(&sim, 1).await;
+        let deploy = |release: &str| {
+            let services = database(json!({"instances": 1, "env": {"RELEASE": release}}));
+            json!({"source": json!({"name": "app", "security": {"auth": false}, "services": services}).to_string()})
+        };
+        rig.post("stacks", deploy("old")).await;
+        rig.becomes("ready").await;
+        let backup = rig.cluster.backup().await;
+        rig.post("stacks", deploy("new")).await;
+        rig.pass(secs(120)).await;
+        rig.becomes("ready").await;
+
+        rig.restore(&backup).await;
+        rig.until("stacks/app", |stack| stack["services"][0]["warnings"].to_string().contains("no instance starts")).await;
+        rig.pass(secs(120)).await;
+        assert_eq!((rig.running(), rig.starts("db").len()), (1, 2));
+
+        let host = rig.agent_of("db-0");
+        rig.cluster.reboot_agent(host);
+        rig.cluster.restart_agent(host).await;
+        rig.fail_over().await;
+        rig.pass(secs(300)).await;
+        assert_eq!(rig.starts("db").len(), 2);
+
+        rig.post("stacks", deploy("new")).await;
+        rig.becomes("ready").await;
+        assert_eq!(rig.running(), 1);
+    });
+}
+
+#[test]
+fn lost_host_refuses_a_restore_but_not_a_replacement() {
+    simulate(seeds(10).quick(1), async |sim| {
+        let rig = Rig::new(&sim, 2).await;
+        let hooks = json!({"backup": "true", "restore": "true"});
+        rig.up(database(json!({"instances": 1, "backup": {"to": "/backups"}, "hooks": hooks}))).await;
+        rig.becomes("ready").await;
+        let host = rig.agent_of("db-0");
+        rig.cluster.reboot_agent(host);
+        rig.post("stacks/app/services/db/backup", json!({})).await;
+        rig.until("instances", |all| all["instances"][0]["state"] == "unreachable").await;
+
+        let refusal = rig.refusal("stacks/app/services/db/restore", json!({"destroy_data": true})).await;
+        assert!(refusal.contains("mesos service replace app.db-0"), "{refusal}");
+        rig.post("stacks/app/services/db/replace", json!({"index": 0, "start_empty": true})).await;
+        rig.until("instances", |all| all["instances"][0]["state"] == "ready").await;
+    });
+}

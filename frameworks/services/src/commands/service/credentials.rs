@@ -47,6 +47,12 @@ pub(super) fn print(args: &CredentialsArgs, as_json: bool) -> Result<(), Failure
 async fn read(client: &Client, name: &str) -> Result<BTreeMap<String, String>, Failure> {
     let (_, service, _) = client.find_service(name).await?;
     if service.credentials.is_empty() {
+        if !service.warnings.is_empty() {
+            let warnings = service.warnings.join(". ");
+            return Err(Failure::new(printable(&format!(
+                "the stored revision of {name} has neither auth nor tls. {warnings}"
+            ))));
+        }
         return Err(Failure::new(format!(
             "{name} has neither auth nor tls; clients need only `mesos service endpoints {name}`"
         )));
