@@ -189,7 +189,12 @@ fn in_volume<'a>(work_dir: &WorkDir, id: &ContainerId, sandbox: &File, path: &'a
 }
 
 /// See [`crate::host::Sandboxes::read`].
-pub(crate) fn read(work_dir: Option<&WorkDir>, path: &SandboxPath, offset: Option<u64>, length: usize) -> Result<Chunk, FileError> {
+pub(crate) fn read(
+    work_dir: Option<&WorkDir>,
+    path: &SandboxPath,
+    offset: Option<u64>,
+    length: usize,
+) -> Result<Chunk, FileError> {
     let length = length.min(READ_MAX);
     let is_stream = STREAMS.contains(&path.rest.rsplit('/').next().unwrap_or_default());
     let open_by_age = |age| {

@@ -6,6 +6,24 @@ use super::{
 };
 use crate::{failure::Failure, remote::Remote, table::printable};
 
+/// Refuses to destroy a volume on a deactivated agent, which offers nothing until an operator reactivates it.
+pub async fn require_active_agents(cluster: &Remote, volumes: &[OnAgent]) -> Result<(), Failure> {
+    if volumes.is_empty() {
+        return Ok(());
+    }
+    for agent in cluster.agents().await?.registered.iter().filter(|agent| agent.deactivated) {
+        if let Some(volume) = volumes.iter().find(|volume| volume.agent == agent.id) {
+            let host = &agent.hostname;
+            return Err(Failure::new(printable(&format!(
+                "nothing was changed, because the volume {} is on {host}, which is drained or deactivated; first run `mesos drain \
+                 reactivate {host}`, or keep the volumes for now by omitting --destroy-data",
+                volume.id
+            ))));
+        }
+    }
+    Ok(())
+}
+
 /// How far the destruction of the volumes with these persistence ids has come. It fails for one on an unreachable agent.
 pub async fn destruction(cluster: &Remote, volumes: &[OnAgent]) -> Result<Progress, Failure> {
     let progress = destruction_within_reach(cluster, volumes).await?;

@@ -30,6 +30,9 @@ pub struct Agent {
     pub id: String,
     pub hostname: String,
     pub active: bool,
+    /// It is drained, or makes no offers for another reason that an operator has.
+    #[serde(default)]
+    pub deactivated: bool,
     #[serde(rename = "agent_address", deserialize_with = "address")]
     pub address: Option<SocketAddr>,
     pub attributes: BTreeMap<String, Attribute>,

@@ -8,7 +8,14 @@ use std::{
     path::Path,
 };
 
-use libprocess::{Node, Role, http::{Request, Response}, identity::ClusterAuthority, keys::ClusterKey, os::blocking::wait, time::secs};
+use libprocess::{
+    Node, Role,
+    http::{Request, Response},
+    identity::ClusterAuthority,
+    keys::ClusterKey,
+    os::blocking::wait,
+    time::secs,
+};
 use mesos_conformance::{Ended, Program, TIMEOUT, Testbed, ports};
 use serde_json::{Value, json};
 

@@ -38,6 +38,10 @@ class Volume:
     is_used: bool
 
     @property
+    def agent(self):
+        return int(self.path.parents[3].name.removeprefix("agent"))
+
+    @property
     def unit(self):
         return self.records[-1].split()[0]
 

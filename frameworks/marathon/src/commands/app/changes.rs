@@ -158,6 +158,9 @@ impl Operation for AppChange<'_> {
             _ => Volumes::default(),
         };
         self.ending = self.read_ending(plan).await?;
+        if self.rest.knows_masters {
+            plan::volumes::require_active_agents(&self.rest.cluster, &self.ending.volumes).await?;
+        }
         let request = Request::post(&format!("{}&{}", self.flags.path(), plan::if_plan(plan)), &self.intent);
         let response = plan::accepted(self.rest.send(request).await?)?;
         // Marathon also uses 409 for an id that is taken. Only a lock lists deployments.

@@ -131,6 +131,9 @@ impl Operation for Down<'_> {
         if self.destroys_data() {
             let prefix = format!("{}.", self.stack.name);
             self.volumes = self.client.volumes(|volume| volume.id.starts_with(&prefix)).await?;
+            if self.client.rest().knows_masters {
+                plan::volumes::require_active_agents(self.client.cluster(), &self.volumes).await?;
+            }
         }
         let IgnoredAny = self.client.apply("/framework/change", &self.body(), &self.scheduler_plan).await?;
         Ok(Report::new(self.as_json).line(self.describe())?)

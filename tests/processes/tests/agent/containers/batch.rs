@@ -25,7 +25,8 @@ impl Scheduler<'_> {
     }
 
     fn call(&self, request: Request) -> Result<Value, String> {
-        let response = blocking::wait(self.client.request(&self.url, request, TIMEOUT)).map_err(|error| error.to_string())?;
+        let response =
+            blocking::wait(self.client.request(&self.url, request, TIMEOUT)).map_err(|error| error.to_string())?;
         let json = serde_json::from_slice(&response.body).ok().filter(|_| response.is_success());
         json.ok_or_else(|| String::from_utf8_lossy(&response.body).into_owned())
     }

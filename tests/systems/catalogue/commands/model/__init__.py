@@ -78,12 +78,20 @@ def waits_for_resources(state, step, units):
     return "--detach" not in step.flags and any(workload.file.code == steps.TOO_BIG for workload in existing)
 
 
+def on_drained_agent(state, world):
+    """The units that have a volume which cannot be destroyed now."""
+    return {volume.unit for volume in world.volumes if volume.agent == state.drained}
+
+
 def allowed_by_rules(state, step, world):
     match step:
         case steps.Deploy():
-            return workloads.deploy(state, step)
+            outcomes = workloads.deploy(state, step)
+            if step.file.kind == "stack":
+                return outcomes
+            return [unchanged(state, FAILURE) if each.loses & on_drained_agent(state, world) else each for each in outcomes]
         case steps.Change():
-            return workloads.change(state, step)
+            return workloads.change(state, step, on_drained_agent(state, world))
         case steps.RunJob():
             return workloads.run_job(state, step)
         case steps.KillJob():

@@ -153,12 +153,15 @@ def with_or_without_kept_volumes(outcome, name):
     return [adopting, outcome]
 
 
-def change(state, step):
+def change(state, step, on_drained_agent):
     def change_one(outcome, name):
         before = outcome.copy().state
         workload = outcome.state.workloads.get(workload_of(name))
         if workload is None:
             return change_missing(outcome, name, step)
+        is_destroyed = step.verb == "remove" and "--destroy-data" in step.flags
+        if is_destroyed and name in {workload_of(unit) for unit in on_drained_agent}:
+            return [unchanged(before, FAILURE)]
         if "." in name and name not in workload.scale:
             return [unchanged(before)]
         if breaks_dependent(before, name, step) and "--yes" not in step.flags:
