@@ -20,6 +20,8 @@ use serde::{Deserialize, Serialize};
 
 pub use self::rotation::RotationStep;
 use self::rotation::Second;
+#[doc(hidden)]
+pub use crate::runtime::os::random::crypto_provider;
 use crate::{
     Node, Role,
     network::transport::tls,
@@ -349,13 +351,6 @@ fn issue_credential(node: &Node, executor: &str, lifetime: Option<std::time::Dur
     })?;
     let proof = issuer.executor_with_lifetime(executor, node.core.clock.since_epoch(), lifetime)?;
     Ok(ExecutorCredential { node: node.address(), executor: executor.to_owned(), proof })
-}
-
-/// The algorithms of all TLS connections. They include no post-quantum key exchange.
-#[allow(deprecated, reason = "rustls prefers a provider that takes more to build")]
-#[doc(hidden)]
-pub fn crypto_provider() -> rustls::crypto::CryptoProvider {
-    rustls::crypto::ring::default_provider()
 }
 
 #[cfg(test)]

@@ -165,7 +165,7 @@ pub trait Framework: Sized + Send + 'static {
 
     /// The side effects that a change would have, such as those on other workloads. They join its [plan](crate::plan), so a
     /// command asks for consent before [`change_workload`](Self::change_workload) is called. Return an [`Effect`] for each, or
-    /// a `String` that continues "this would also", which needs `--yes`.
+    /// a `String` that continues "this would", which needs `--yes`.
     fn change_warnings(&self, _id: &str, _change: Change, _call: &Call<'_>, _step: &Step) -> Vec<impl Into<Effect>> {
         Vec::<Effect>::new()
     }

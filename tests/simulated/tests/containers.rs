@@ -143,6 +143,7 @@ fn checkpointed_task_survives_a_panic_in_its_launch() {
         let mut framework = FrameworkInfo::named("shop");
         framework.checkpoint = true;
         let scene = Scene { shop: cluster.shop_as(framework).await, cluster };
+        sim.expect_panics("injected");
         scene.cluster.agent(0).machine.panic_at_next_launch();
         scene.shop.order([Order::of("true")]).await;
         assert_eq!(scene.ends(1).await[0].state, TaskState::Finished);

@@ -10,12 +10,12 @@ fn error(message: &ToScheduler) -> Option<String> {
 }
 
 #[test]
-fn released_agent_refuses_reservations_but_drains() {
+fn busy_agent_refuses_a_reservation_but_drains() {
     simulate(seeds(1), async |sim| {
         let Running { stage, mut agent, agent_id, .. } = running(&sim, FrameworkInfo::named("shop")).await;
         let cpus = json!({ "name": "cpus", "type": "SCALAR", "scalar": { "value": 1 }, "role": "a", "reservation": {} });
         let member = json!({ "agent_id": { "value": agent_id }, "resources": [cpus] });
-        for (name, status, text) in [("reserve_resources", 400, "upgrade it"), ("drain_agent", 200, "")] {
+        for (name, status, text) in [("reserve_resources", 409, ""), ("drain_agent", 200, "")] {
             let mut request = Request::post("/api/v1", &json!({ "type": name.to_uppercase(), name: member }));
             request.headers.insert("content-type".into(), "application/json".into());
             let response = stage.node.handle_request(request).await;

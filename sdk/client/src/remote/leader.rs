@@ -14,7 +14,7 @@ use libprocess::{
 };
 use mesos_detector::Error;
 use mesos_node::login::{Context, Contexts};
-use serde_json::Value;
+use serde::Deserialize;
 
 use super::{ANSWER_MAX, Remote};
 use crate::failure::Failure;
@@ -30,11 +30,16 @@ const RETRY_TIMEOUT: Duration = secs(2);
 
 const RETRY_DELAY: Duration = millis(50);
 
+/// The reply to `GET /master/masters` of a master that waits.
+#[derive(Deserialize)]
+struct Group {
+    waiting_for: String,
+}
+
 /// What keeps a running master from electing a leader, such as a lost state. `None` if it only lacks a majority.
 pub async fn why_master_waits(node: &Node, master: SocketAddr) -> Option<Failure> {
     let response = node.fetch(master, Request::get("/master/masters"), ANSWER_MAX).await.ok()?;
-    let group: Value = serde_json::from_slice(&response.body).ok()?;
-    let reason = group["waiting_for"].as_str()?;
+    let Group { waiting_for: reason } = serde_json::from_slice(&response.body).ok()?;
     Some(Failure::new(format!("the master at {master} is running, but no leader was found: {reason}")))
 }
 

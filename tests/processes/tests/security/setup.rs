@@ -260,7 +260,7 @@ fn master_without_state_waits_for_a_restore() {
     waiting.wait_for("mesos cluster init --new-cluster", TIMEOUT);
     assert_eq!(site.https("-o /dev/null -w '%{http_code}'", "m1.test:5050/flags", ".").trim(), "401");
     for command in ["status", "doctor"] {
-        let ended = site.start(host, &[command]).wait(TIMEOUT);
+        let ended = site.start(host, &[command, &format!("--cluster-key={host}/etc/mesos/cluster-key")]).wait(TIMEOUT);
         let printed = format!("{}{}", ended.stdout, ended.stderr);
         assert!(printed.contains("has no state") && printed.contains("mesos registry restore"), "{ended:?}");
     }

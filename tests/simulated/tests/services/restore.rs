@@ -262,7 +262,9 @@ fn open_revision_does_not_start_after_a_newer_one() {
         let mut rig = Rig::new(&sim, 1).await;
         let deploy = |release: &str| {
             let services = database(json!({"instances": 1, "env": {"RELEASE": release}}));
-            json!({"source": json!({"name": "app", "security": {"auth": false}, "services": services}).to_string()})
+            let options = json!({"tag": {"type": "string", "default": "one"}});
+            let source = json!({"name": "app", "options": options, "security": {"auth": false}, "services": services});
+            json!({"source": source.to_string()})
         };
         rig.post("stacks", deploy("old")).await;
         rig.becomes("ready").await;
