@@ -2,7 +2,7 @@
 //!
 //! Steps are separated by `;` or line breaks: `echo TEXT`, `sleep DURATION` (`5secs`, or a bare number of seconds), `exit N`, `true`,
 //! `false`, `trap` (from here on SIGTERM is ignored), `abort N` (ends by that signal). Any other step ends the script as a
-//! shell ends that does not know a command: status 127, and a line on the error output. `cd`, `export`, `set`,
+//! shell ends that does not know a command: status 127, and a line on the error output. `cd`, `mkdir`, `export`, `set`,
 //! `exec 2>&1` and lines that start with `if ` are skipped.
 //!
 //! For checks, `listen PORT [HTTP STATUS]` opens a port and `close PORT` closes it. A check's command is a script too: its
@@ -104,8 +104,9 @@ fn parse(script: &str) -> Vec<Step> {
         };
         known.unwrap_or_else(|| Step::Unknown(word.to_owned()))
     };
-    let has_effect =
-        |text: &&str| !text.is_empty() && !["cd ", "export ", "set ", "exec 2>"].iter().any(|start| text.starts_with(start));
+    let has_effect = |text: &&str| {
+        !text.is_empty() && !["cd ", "mkdir ", "export ", "set ", "exec 2>"].iter().any(|start| text.starts_with(start))
+    };
     let lines = script.lines().filter(|line| !line.starts_with("if "));
     lines.flat_map(|line| line.split(';')).map(str::trim).filter(has_effect).map(step).collect()
 }

@@ -165,7 +165,10 @@ async fn locate(
             "the task's agent does not enforce the access policy; upgrade it, or use `mesos exec`",
         ));
     }
-    let [agent_id, executor] = ["slave_id", "executor_id"].map(|name| escape(task[name].as_str().unwrap_or("")).to_string());
+    let agent_id = escape(task["slave_id"].as_str().unwrap_or("")).to_string();
+    // For a caller over HTTP, a command task's executor id is empty, as in Mesos.
+    let executor = task["executor_id"].as_str().filter(|executor| !executor.is_empty()).unwrap_or(id);
+    let executor = escape(executor).to_string();
     let path = format!("{}/{agent_id}/containers?framework_id={framework}&executor_id={executor}", agent_proxy::PATH);
     let containers = ui::read(node, caller, &path).await?;
     let executor = ContainerId::new(containers[0]["container_id"].as_str().unwrap_or("")).map_err(|_| not_running())?;
