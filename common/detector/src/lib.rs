@@ -5,10 +5,10 @@
 mod check;
 mod endpoint;
 mod round;
-#[cfg_attr(not(feature = "zookeeper"), path = "zookeeper/disabled.rs")]
 pub mod testing;
 #[cfg(test)]
 mod tests;
+#[cfg_attr(not(feature = "zookeeper"), path = "zookeeper/disabled.rs")]
 pub mod zookeeper;
 
 use std::{
